@@ -419,6 +419,8 @@ func (a *app) printDeferredSettings(list []archive.Setting) {
 			when = "to re-enable retention by age"
 		} else if s.Name == "local-age" || s.Name == "local-bytes" {
 			when = "once the cluster has a bucket"
+		} else if backup.NeedsUpgrade(s.Name) {
+			when = "once all nodes are upgraded"
 		}
 		fmt.Fprintf(a.stderr, "%s: quire topic set %s %s=%s\n", when, s.Topic, s.Name, s.Value)
 	}
@@ -452,7 +454,7 @@ func (a *app) backupTopics(ctx context.Context, dir *backup.Dir, into backup.Top
 			fmt.Fprintf(a.stderr, "topic %s: stream %q is incomplete: the backup lacks some of its records, for example after retention\n", t.As, name)
 		}
 		if len(t.Shifted) > 0 {
-			fmt.Fprintf(a.stderr, "topic %s: partitions %v had lost records, so the later ones have new offsets: reset their Kafka consumers\n", t.As, t.Shifted)
+			fmt.Fprintf(a.stderr, "topic %s: partitions %v lack records, and the cluster is too old to skip their offsets, so the later ones have new offsets: reset their Kafka consumers\n", t.As, t.Shifted)
 		}
 		asOf, stale := topicAsOf(&point, t.Topic)
 		if t.There {

@@ -19,7 +19,8 @@ import (
 )
 
 // A partitioned topic is restored partition by partition, so that each record keeps its partition and its Kafka offset. The
-// copies that redrives have appended have no offsets, and are left out.
+// copies that redrives have appended have no offsets, and are left out. The offsets of compacted, erased and lost records
+// stay empty.
 
 const (
 	// partitionCopies is the number of partitions that are restored at a time. Each has one batch in flight.
@@ -36,7 +37,7 @@ func layoutOf(t *catalog.Topic) (layout client.RestoreLayout) {
 	if t.Partitioned() {
 		for _, p := range t.Partitions() {
 			layout.Hashes = append(layout.Hashes, uint64(p.KeyRange.First))
-			layout.Offsets = append(layout.Offsets, p.First().UserBefore)
+			layout.Offsets = append(layout.Offsets, t.FirstOffset(p))
 		}
 	}
 	return layout
@@ -54,21 +55,11 @@ func (r *topicRestore) restorePartitions(ctx context.Context, t *catalog.Topic, 
 	group.SetLimit(partitionCopies)
 	for i, p := range t.Partitions() {
 		group.Go(func() error {
-			alone := *t
-			alone.Ranges = []*catalog.Range{p}
-			w := newPartitionWriter(r.to.Client.Admin(), c.As, i, p.First().UserBefore)
-			for b, err := range r.Records(ctx, r.about, &alone) {
-				if err != nil {
-					return err
-				}
-				if err := errors.Join(w.copy(ctx, b), advance(ctx, b.Header().Size)); err != nil {
-					return err
-				}
-			}
-			err := w.flush(ctx)
+			w := newPartitionWriter(r.to.Client.Admin(), c.As, i, t.FirstOffset(p), r.canSkipOffsets())
+			err := r.restorePartition(ctx, t, p, w, advance)
 			mu.Lock()
 			defer mu.Unlock()
-			if c.Records += w.next - p.First().UserBefore; w.shifted {
+			if c.Records += w.records; w.shifted {
 				c.Shifted = append(c.Shifted, i)
 			}
 			return err
@@ -77,6 +68,28 @@ func (r *topicRestore) restorePartitions(ctx context.Context, t *catalog.Topic, 
 	err := group.Wait()
 	slices.Sort(c.Shifted)
 	return err
+}
+
+// restorePartition copies the partition whose active range is p, and calls advance with the size of each batch.
+func (r *topicRestore) restorePartition(
+	ctx context.Context, t *catalog.Topic, p *catalog.Range, w *partitionWriter, advance func(context.Context, uint32) error,
+) error {
+	for _, link := range t.ReadableChain(p) {
+		alone := *t
+		alone.Ranges = []*catalog.Range{link}
+		for b, err := range r.Records(ctx, r.about, &alone) {
+			if err != nil {
+				return err
+			}
+			if err := errors.Join(w.copy(ctx, b, link.KafkaOffset(b.Header().UserBefore)), advance(ctx, b.Header().Size)); err != nil {
+				return err
+			}
+		}
+	}
+	if err := w.skipTo(ctx, p.KafkaOffset(p.Open.UserBefore)); err != nil {
+		return err
+	}
+	return w.flush(ctx)
 }
 
 // partitionWriter appends records to one partition, as an idempotent Kafka producer would.
@@ -88,44 +101,30 @@ type partitionWriter struct {
 	builder   *batch.Builder
 	// codec is that of the last record in builder that a Kafka producer had compressed, if there is one.
 	codec kafkarecords.Codec
-	// next is the offset that the next record will get. shifted is set once that has differed from a record's original offset.
-	next    uint64
-	shifted bool
+	// next is the original offset after those that have been added, and records is the number of records among them.
+	next, records uint64
+	// shifted is set once offsets without a record have been left out, which happens only without canSkip.
+	canSkip, shifted bool
 }
 
-func newPartitionWriter(admin *client.Admin, topic string, partition int, start uint64) *partitionWriter {
+func newPartitionWriter(admin *client.Admin, topic string, partition int, start uint64, canSkip bool) *partitionWriter {
 	return &partitionWriter{
-		admin: admin, topic: topic, partition: partition, next: start, mark: batch.KafkaMark{ID: producers.RandomID(ident.NewIncarnation())},
+		admin: admin, topic: topic, partition: partition, next: start, canSkip: canSkip,
+		mark:    batch.KafkaMark{ID: producers.RandomID(ident.NewIncarnation())},
 		builder: batch.NewBuilder(batch.Options{Producer: batch.KafkaProducer()}),
 	}
 }
 
-// copy adds the remaining records of a stored batch.
-func (w *partitionWriter) copy(ctx context.Context, b *batch.Reader) error {
+// copy adds the remaining records of a stored batch that begins at the given Kafka offset.
+func (w *partitionWriter) copy(ctx context.Context, b *batch.Reader, base uint64) error {
 	h := b.Header()
 	stored, untouched := b.KafkaForm()
 	section, compressed := batch.KafkaSectionOf(stored, h)
-	if compressed && untouched && h.RawSize >= wholeBatchBytes {
-		if err := w.flush(ctx); err != nil {
-			return err
-		}
-		w.shifted, w.next = w.shifted || h.UserBefore != w.next, w.next+uint64(h.Count)
-		return w.send(ctx, bytes.Clone(stored), h.Count)
+	if compressed && untouched && !h.Thinned && h.RawSize >= wholeBatchBytes {
+		return w.copyWhole(ctx, stored, base, h.Count)
 	}
-	for ; h.Kind == batch.Data && b.Next(); w.next++ {
-		v := *b.Record()
-		w.shifted = w.shifted || h.UserBefore+uint64(v.Offset-h.Base) != w.next
-		v.Sequence = uint64(w.builder.Count()) + 1
-		err := batch.ErrFull
-		if w.builder.Size() < partitionBatchBytes {
-			err = w.builder.AddView(&v)
-		}
-		if errors.Is(err, batch.ErrFull) {
-			if v.Sequence, err = 1, w.flush(ctx); err == nil {
-				err = w.builder.AddView(&v)
-			}
-		}
-		if err != nil {
+	for h.Kind == batch.Data && b.Next() {
+		if err := w.add(ctx, *b.Record(), base+uint64(b.Record().Offset-h.Base)); err != nil {
 			return err
 		}
 		if compressed {
@@ -135,8 +134,50 @@ func (w *partitionWriter) copy(ctx context.Context, b *batch.Reader) error {
 	return b.Err()
 }
 
+func (w *partitionWriter) copyWhole(ctx context.Context, stored []byte, base uint64, count uint32) error {
+	err := w.skipTo(ctx, base)
+	if err == nil {
+		err = w.flush(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	w.next, w.records = base+uint64(count), w.records+uint64(count)
+	return w.send(ctx, bytes.Clone(stored), count)
+}
+
+func (w *partitionWriter) add(ctx context.Context, v batch.View, offset uint64) error {
+	if err := w.skipTo(ctx, offset); err != nil {
+		return err
+	}
+	w.next, w.records, v.Sequence = offset+1, w.records+1, uint64(w.builder.Count())+1
+	err := batch.ErrFull
+	if w.builder.Size() < partitionBatchBytes {
+		err = w.builder.AddView(&v)
+	}
+	if errors.Is(err, batch.ErrFull) {
+		if v.Sequence, err = 1, w.flush(ctx); err == nil {
+			err = w.builder.AddView(&v)
+		}
+	}
+	return err
+}
+
+// skipTo leaves the offsets before the given one without records.
+func (w *partitionWriter) skipTo(ctx context.Context, offset uint64) (err error) {
+	if !w.canSkip && w.next < offset {
+		w.next, w.shifted = offset, true
+	}
+	for w.next < offset && err == nil {
+		if w.next += w.builder.Skip(offset - w.next); w.next < offset {
+			err = w.flush(ctx)
+		}
+	}
+	return err
+}
+
 func (w *partitionWriter) flush(ctx context.Context) error {
-	count := uint32(w.builder.Count())
+	count := uint32(w.builder.Covered())
 	if count == 0 {
 		return nil
 	}
@@ -151,6 +192,9 @@ func (w *partitionWriter) send(ctx context.Context, b []byte, count uint32) erro
 	if err := new(w.mark.Producer()).Rewrite(b); err != nil {
 		return err
 	}
-	w.mark.Sequence = (w.mark.Sequence + count) % batch.KafkaSequences
+	if w.mark.Sequence += count; w.mark.Sequence >= batch.KafkaSequences-batch.MaxHole {
+		// Two holes can use up all sequence numbers, and a late retry would then pass for a new batch.
+		w.mark.Epoch, w.mark.Sequence = w.mark.Epoch+1, 0
+	}
 	return w.admin.RestoreBatch(ctx, w.topic, w.partition, b)
 }

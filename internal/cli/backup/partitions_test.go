@@ -40,8 +40,9 @@ func partitionContents(t *testing.T, c *cluster, topic string) (list []string) {
 			for _, s := range read.Slices {
 				var r batch.Reader
 				must(t, r.Reset(s.Batch))
-				for r.Skip(s.Skip); r.Next(); s.Offset++ {
-					list = append(list, fmt.Sprintf("%d=%.8s", s.Offset, r.Record().Value))
+				for r.Skip(s.Skip); r.Next(); {
+					offset := s.Offset + int64(r.Record().Offset-r.Header().Base) - int64(s.Skip)
+					list = append(list, fmt.Sprintf("%d=%.8s", offset, r.Record().Value))
 				}
 			}
 		}

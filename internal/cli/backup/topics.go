@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/pacer"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -44,14 +45,14 @@ type Copy struct {
 	There bool
 	// Records is the number of restored records of a log, or keys of a cache or counter.
 	Records uint64
-	// Later lists the topic settings that were relaxed because the cluster has too few nodes or zones. The
+	// Later lists the topic settings that were relaxed because the cluster has too few nodes or zones, or is too old. The
 	// operator must set them again.
 	Later []archive.Setting
 	// Streams counts the Durable Streams, which have new offsets. IncompleteStreams names the ones for which the backup
 	// lacks records.
 	Streams           int
 	IncompleteStreams []string
-	// Shifted lists the partitions of which the backup lacks lost records, so that the later ones have lower offsets.
+	// Shifted lists the partitions whose records have lower offsets than in the backup, because the cluster is too old to skip any.
 	Shifted []int
 }
 
@@ -119,6 +120,8 @@ type topicRestore struct {
 	pace    *pacer.Pacer
 	done    uint64
 	all     uint64
+	// level is known only while a partitioned topic is restored.
+	level feature.Level
 }
 
 // restoreTopic creates and fills one topic.
@@ -127,9 +130,12 @@ func (r *topicRestore) restoreTopic(ctx context.Context, t *catalog.Topic) (c Co
 	if r.to.As != "" {
 		c.As = r.to.As
 	}
+	if t, err = r.adaptToLevel(ctx, t, &c); err != nil {
+		return c, err
+	}
 	made, err := r.create(ctx, t, &c)
 	if status.CodeOf(err) == status.TopicExists && r.to.Topic == "" {
-		c.There = true
+		c.There, c.Later = true, nil
 		r.progress(topicBytes(t))
 		return c, nil
 	}
@@ -188,6 +194,10 @@ func (r *topicRestore) discard(ctx context.Context, made client.Topic) error {
 // one. Retention is off because Durable Streams are read back afterwards.
 var temporarySettings = map[string]string{"duplicate-window": "0", "retention-bytes": "0", "retention-age": "0", "max-value-bytes": fmt.Sprint(record.MaxValueBound)}
 
+// compactionSettings apply to a partitioned topic only once it is complete, because it may have records without a key from before it
+// was compacted.
+var compactionSettings = []string{"compact", "compact-after", "compact-percent", "compact-within", "tombstone-age"}
+
 // tieringSettings lists the topic settings that require a cluster with a bucket.
 var tieringSettings = []string{"local-age", "local-bytes"}
 
@@ -219,8 +229,15 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 	for _, name := range tieringSettings { // see applyTiering
 		delete(settings, name)
 	}
+	if t.Settings.Compact {
+		maps.DeleteFunc(settings, func(name, _ string) bool { return slices.Contains(compactionSettings, name) })
+	}
+	layout := layoutOf(t)
+	if err := r.checkLayout(layout); err != nil {
+		return client.Topic{}, err
+	}
 	for {
-		made, err := r.to.Client.Admin().CreateRestoredTopicWithLayout(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings}, layoutOf(t))
+		made, err := r.to.Client.Admin().CreateRestoredTopicWithLayout(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings}, layout)
 		if status.CodeOf(err) == status.TopicExists {
 			made, err = r.adoptEmpty(ctx, t, c.As, settings, err)
 		}
@@ -278,6 +295,11 @@ func (r *topicRestore) applyFinalSettings(ctx context.Context, t *catalog.Topic,
 	changes, own := map[string]string{}, t.Settings.Values()
 	for name := range temporarySettings {
 		if made.Settings[name] != own[name] {
+			changes[name] = own[name]
+		}
+	}
+	if t.Settings.Compact {
+		for _, name := range compactionSettings { // all of them, or a stored Kafka config would replace a default
 			changes[name] = own[name]
 		}
 	}
