@@ -42,14 +42,20 @@ func NewKafkaConfigs(configs map[string]string) (KafkaConfigs, error) {
 // All iterates over the names and values in the order of the names.
 func (c KafkaConfigs) All() iter.Seq2[string, string] {
 	return func(yield func(name, value string) bool) {
-		for rest := string(c); rest != ""; {
-			var pair string
-			pair, rest, _ = strings.Cut(rest, ";")
-			if name, value, _ := strings.Cut(pair, "="); !yield(name, value) {
+		for rest := c; rest != ""; {
+			if !yield(rest.Pop()) {
 				return
 			}
 		}
 	}
+}
+
+// Pop removes and returns the first config. Unlike a loop over All in another package, it allocates nothing.
+func (c *KafkaConfigs) Pop() (name, value string) {
+	pair, rest, _ := strings.Cut(string(*c), ";")
+	name, value, _ = strings.Cut(pair, "=")
+	*c = KafkaConfigs(rest)
+	return name, value
 }
 
 // lookup returns the value of a config, and reports whether it is stored.

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -75,6 +77,10 @@ func TestKafkaClientsNeverConvertEarlierCompactTopic(t *testing.T) {
 				b.wantSettings(name, "compact=false")
 			}
 			c.wantConfigs(name, "cleanup.policy=compact", "min.compaction.lag.ms=60000")
+			check(t, b.setNatively(name, "compact", "true"))
+			b.wantSettings(name, "compact=true compact-after=1m")
+			check(t, b.setNatively(name, "compact", "false"))
+			c.wantConfigs(name, "cleanup.policy=delete", "retention.ms=-1")
 		}
 	})
 }
@@ -88,6 +94,17 @@ func TestNativelyCompactedTopicTakesOnlyKeysAndTombstones(t *testing.T) {
 		c.wantProduced("a null key", "t", batchWithKey(nil, 0), kerr.InvalidRecord)
 		if _, err := b.admin.Log().Append(t.Context(), "t", &record.Record{}, api.WriteOptions{}); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("a native record without a key got %v", err)
+		}
+		native, tx, keyless := b.nativeClient(), new(client.Tx), batch.NewBuilder(batch.Options{Producer: batch.KafkaProducer()})
+		tx.Append("t", record.Record{Key: []byte("k")})
+		tx.Append("t", record.Record{})
+		check(t, keyless.Add(&batch.Record{Sequence: 1}))
+		_, committed := native.Commit(t.Context(), tx, "id")
+		_, produced := native.Produce(t.Context(), "t", record.Record{Key: []byte("k")}, record.Record{})
+		for i, err := range []error{committed, produced, native.Admin().RestoreBatch(t.Context(), "t", 0, keyless.Finish())} {
+			if status.CodeOf(err) != status.InvalidArgument || !strings.Contains(err.Error(), "compacted") {
+				t.Errorf("writer %d got %v", i, err)
+			}
 		}
 		b.wantEnd("t", 0)
 		_, err := b.admin.Log().Append(t.Context(), "t", &record.Record{Key: []byte("k"), Deleted: true}, api.WriteOptions{})

@@ -31,8 +31,8 @@ func rulesOf(s *api.Settings, nowMillis int64) topicRules {
 	r := topicRules{maxValueBytes: int(s.MaxValueBytes), records: kafkabatch.Rules{RequireKeys: s.Compact}}
 	r.maxBatchBytes, _ = batchLimit(s)
 	before, after, either := int64(math.MaxInt64), int64(math.MaxInt64), int64(math.MaxInt64)
-	for name, value := range s.KafkaConfigs.All() {
-		switch name {
+	for rest := s.KafkaConfigs; rest != ""; {
+		switch name, value := rest.Pop(); name {
 		case kafkaconfig.MinInSyncReplicas:
 			r.durability = checkInSyncReplicas(storedNumber(value), s.Replicas)
 		case kafkaconfig.CleanupPolicy:

@@ -171,8 +171,8 @@ func configsOf(s *api.Settings) topicConfigs {
 
 // batchLimit returns a topic's max.message.bytes, unless it has none or a native client has overridden it.
 func batchLimit(s *api.Settings) (bytes int, ok bool) {
-	for name, value := range s.KafkaConfigs.All() {
-		if name == kafkaconfig.MaxMessageBytes && s.MaxValueBytes == record.MaxValueBound {
+	for rest := s.KafkaConfigs; rest != ""; {
+		if name, value := rest.Pop(); name == kafkaconfig.MaxMessageBytes && s.MaxValueBytes == record.MaxValueBound {
 			if value == kafkaconfig.StoredDefault {
 				return kafkaconfig.DefaultMaxMessageBytes, true
 			}
