@@ -53,18 +53,20 @@ func (p Partition) IsAdded() bool { return p.r.t.state.Load().routes.IsAdded(p.N
 // Topic returns the topic that the partition belongs to.
 func (p Partition) Topic() *Topic { return p.r.t }
 
-// Append is like AppendConverted for pieces that a native client has encoded, as a restore does. It validates them completely. If
-// one is in the Kafka form, a later append may overtake this one.
+// Append is like AppendConverted for pieces that a native client has encoded, as a restore or an import does. It validates them
+// completely. If one is in the Kafka form or skips offsets, a later append may overtake this one.
 func (p Partition) Append(pieces [][]byte, done func(leader.Result, error)) {
-	b := p.r.b
-	limits := batch.Limits{MaxValue: int(p.r.t.Info().Settings.MaxValueBytes), KafkaForm: true, LargeHeaders: b.allowsLargeHeaders()}
+	b, settings := p.r.b, &p.r.t.Info().Settings
+	limits := batch.Limits{
+		MaxValue: int(settings.MaxValueBytes), Keyed: settings.Compact, KafkaForm: true, Thinned: true, LargeHeaders: b.allowsLargeHeaders(),
+	}
 	for _, piece := range pieces {
 		if _, err := batch.Validate(piece, limits); err != nil {
 			b.RejectAppend(&leader.Append{Began: b.replicas.Now(), Done: done}, leader.InvalidBatch(err))
 			return
 		}
 	}
-	if !slices.ContainsFunc(pieces, batch.InKafkaForm) || b.hasPinnedKafkaForm() {
+	if !slices.ContainsFunc(pieces, needsKafkaFormVersion) || b.hasPinnedKafkaForm() {
 		p.AppendConverted(pieces, done)
 		return
 	}
@@ -81,9 +83,14 @@ func (p Partition) Append(pieces [][]byte, done func(leader.Result, error)) {
 	}
 }
 
+// needsKafkaFormVersion reports whether appending a piece stores that version of the batch format, which skipped offsets have too.
+func needsKafkaFormVersion(piece []byte) bool {
+	return batch.InKafkaForm(piece) || batch.SkipsOffsets(piece)
+}
+
 // Prepare locks older nodes out of the cluster if they could not read one of the pieces. It blocks only the first time.
 func (p Partition) Prepare(pieces [][]byte) error {
-	if !slices.ContainsFunc(pieces, batch.InKafkaForm) {
+	if !slices.ContainsFunc(pieces, needsKafkaFormVersion) {
 		return nil
 	}
 	return p.r.b.pinKafkaForm()

@@ -128,17 +128,24 @@ func TestRestoredTopicLacksRecordsOfUnfinishedErasure(t *testing.T) {
 }
 
 // clusterWithoutCompaction reports the feature level that introduced partitions.
-type clusterWithoutCompaction struct{ api.StateBackend }
+type clusterWithoutCompaction struct {
+	api.Cluster
+	api.StateBackend
+}
 
 func (clusterWithoutCompaction) Level() feature.Level { return feature.Partitions.Level() }
+
+func (clusterWithoutCompaction) Directory() api.Directory {
+	return api.Directory{Level: feature.Partitions.Level()}
+}
 
 func TestCompactedTopicIsRestoredIntoOlderCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, network := newInMemory(t, nil, "partitions", "1", "compact", "true"), pipenet.New()
 		c.place(0, 0, "a.b")
 		backend := api.NodeBackend(c.node)
-		backend.State = clusterWithoutCompaction{backend.State}
-		server, err := native.New(api.New(api.Config{Backend: backend}), native.Config{})
+		backend.State = clusterWithoutCompaction{StateBackend: backend.State}
+		server, err := native.New(api.New(api.Config{Backend: backend, Cluster: clusterWithoutCompaction{}}), native.Config{})
 		must(t, err)
 		ln := network.Listen("older:1")
 		go func() { _ = server.Serve(ln) }()

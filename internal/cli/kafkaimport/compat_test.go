@@ -15,17 +15,18 @@ import (
 )
 
 // olderCluster reports the feature level of a cluster that cannot skip offsets.
-type olderCluster struct{ api.StateBackend }
+type olderCluster struct{ api.Cluster }
 
-func (olderCluster) Level() feature.Level { return feature.Partitions.Level() }
+func (olderCluster) Directory() api.Directory {
+	return api.Directory{Level: feature.Partitions.Level()}
+}
 
 func TestOlderClusterNeedsRenumber(t *testing.T) {
 	inWorld(t, func(w *world) {
 		n, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20}})
 		w.check(err)
 		backend := api.NodeBackend(n)
-		backend.State = olderCluster{backend.State}
-		server, err := native.New(api.New(api.Config{Backend: backend}), native.Config{})
+		server, err := native.New(api.New(api.Config{Backend: backend, Cluster: olderCluster{}}), native.Config{})
 		w.check(err)
 		ln := w.network.Listen("older:1")
 		go func() { _ = server.Serve(ln) }()

@@ -76,7 +76,7 @@ func (l Log) produceToPartition(req *ProduceRequest, done func(AppendResult, err
 		return
 	}
 	l.s.chargeBatch(req.Batch)
-	p.Restore(req.Batch, done)
+	p.Append([][]byte{req.Batch}, done)
 }
 
 // produce charges a batch to the client's quota and submits it to the broker. The caller must already have
