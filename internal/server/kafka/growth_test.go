@@ -44,7 +44,7 @@ func (l slowListener) Accept() (net.Conn, error) {
 }
 
 // startCluster starts three nodes. Each has its own network for clients, on which all nodes' addresses lead to itself.
-func startCluster(t *testing.T) (nodes []*testBroker) {
+func startCluster(t *testing.T, configure ...func(*node.Config, *kafka.Config)) (nodes []*testBroker) {
 	peers := pipenet.New()
 	for i := range 3 {
 		attributes, err := catalog.KafkaMain.Register(nil, address)
@@ -61,7 +61,7 @@ func startCluster(t *testing.T) (nodes []*testBroker) {
 		if i > 0 {
 			cluster.Join = []string{"n0:7421"}
 		}
-		b := startBroker(t, func(cfg *node.Config, _ *kafka.Config) { cfg.Cluster = cluster })
+		b := startBroker(t, append(configure, func(cfg *node.Config, _ *kafka.Config) { cfg.Cluster = cluster })...)
 		check(t, b.node.Joined(t.Context()))
 		nodes = append(nodes, b)
 	}
@@ -209,6 +209,50 @@ func growUnderLoad(t *testing.T, partitioner string, failover bool) {
 	time.Sleep(20 * time.Second)
 	group.wantEachOnce(t, "a group", total)
 	queue.wantEachOnce(t, "a queue", total)
+}
+
+func TestShardedQueueDeliversEachJobOfGrownTopicOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startCluster(t, func(cfg *node.Config, _ *kafka.Config) { cfg.BusyQueueRate = 1 })[0]
+		b.partitioned("t", 2)
+		queue, jobs, sent := b.nativeClient().Queue("t", "q"), new(tally), 0
+		_, err := queue.Alter(t.Context(), map[string]string{"order": "key"})
+		check(t, err)
+		// Every key is in every partition, and the first has a long backlog.
+		fill := func(partitions int) {
+			var records []*kgo.Record
+			for i := range 600 {
+				key := []byte{byte(max(i-300, 0) % 23)}
+				records = append(records, &kgo.Record{Topic: "t", Partition: int32(i % partitions), Key: key, Value: []byte(strconv.Itoa(sent + i))})
+			}
+			check(t, b.client(kgo.RecordPartitioner(kgo.ManualPartitioner())).ProduceSync(t.Context(), records...).FirstErr())
+			sent += len(records)
+		}
+		work := func(done func(client.QueueDescription) bool) {
+			for deadline := time.Now().Add(5 * time.Minute); ; time.Sleep(20 * time.Millisecond) {
+				claimed, err := queue.Claim(t.Context(), 10)
+				check(t, err)
+				for _, j := range claimed {
+					jobs.add(string(j.Value))
+					check(t, queue.Ack(t.Context(), j.Receipt))
+				}
+				d, err := queue.Describe(t.Context())
+				if check(t, err); done(d) {
+					return
+				} else if time.Now().After(deadline) {
+					t.Fatalf("the queue is stuck: %+v", d)
+				}
+			}
+		}
+		fill(2)
+		b.growTo(3)
+		fill(3)
+		work(func(d client.QueueDescription) bool { return len(d.Brokers) > 1 })
+		b.growTo(7)
+		fill(7)
+		work(func(d client.QueueDescription) bool { return d.Depth == 0 })
+		jobs.wantEachOnce(t, "the queue", sent)
+	})
 }
 
 func TestAddedPartitionsAreSpreadOverNodes(t *testing.T) {
