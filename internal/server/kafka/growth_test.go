@@ -29,33 +29,39 @@ import (
 )
 
 // slowConn delays each read, so that requests between nodes overlap in virtual time.
-type slowConn struct{ net.Conn }
+type slowConn struct {
+	net.Conn
+	delay func()
+}
 
 func (c slowConn) Read(b []byte) (int, error) {
-	defer time.Sleep(time.Millisecond)
+	defer c.delay()
 	return c.Conn.Read(b)
 }
 
-type slowListener struct{ net.Listener }
+type slowListener struct {
+	net.Listener
+	delay func()
+}
 
 func (l slowListener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
-	return slowConn{nc}, err
+	return &slowConn{nc, l.delay}, err
 }
 
 // startCluster starts three nodes. Each has its own network for clients, on which all nodes' addresses lead to itself.
 func startCluster(t *testing.T, configure ...func(*node.Config, *kafka.Config)) (nodes []*testBroker) {
-	peers := pipenet.New()
+	peers, delay := pipenet.New(), func() { time.Sleep(time.Millisecond) }
 	for i := range 3 {
 		attributes, err := catalog.KafkaMain.Register(nil, address)
 		check(t, err)
 		peer := fmt.Sprintf("n%d:7421", i)
 		cluster := &node.ClusterConfig{
-			Name: fmt.Sprint("n", i), Listener: slowListener{peers.Listen(peer)}, Peer: peer, Client: "broker:7420", Secret: []byte("a secret of the tests"),
+			Name: fmt.Sprint("n", i), Listener: &slowListener{peers.Listen(peer), delay}, Peer: peer, Client: "broker:7420", Secret: []byte("a secret of the tests"),
 			Attributes: attributes,
 			Dial: func(ctx context.Context, network, to string) (net.Conn, error) {
 				nc, err := peers.Dial(ctx, network, to)
-				return slowConn{nc}, err
+				return &slowConn{nc, delay}, err
 			},
 		}
 		if i > 0 {
