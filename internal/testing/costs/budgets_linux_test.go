@@ -31,9 +31,9 @@ var budgets = []struct {
 	{"queue-ack", ack, cost{46, 4, 5, 1}},
 	{"redis-set", redisSet, cost{17, 1, 5, 1}},
 	{"redis-get", redisGet, cost{0, 0, 2, 0}},
-	{"kafka-produce-1", kafkaProduce(1, 1), cost{45, 4, 5, 1}},
-	{"kafka-produce-500-lz4", kafkaProduce(1, 500), cost{47, 9, 5, 1}},
-	{manyPartitions, kafkaProduce(50, 10), cost{1126, 76, 4, 1}},
+	{"kafka-produce-1", kafkaProduce(1, 1), cost{35, 3, 5, 1}},
+	{"kafka-produce-500-lz4", kafkaProduce(1, 500), cost{37, 9, 5, 1}},
+	{manyPartitions, kafkaProduce(50, 10), cost{1116, 75, 4, 1}},
 	{"kafka-fetch-500-lz4", kafkaFetch(500), cost{41, 3, 2, 0}},
 }
 
