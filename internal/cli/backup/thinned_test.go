@@ -30,19 +30,19 @@ import (
 // placed returns a compressed batch for the given offset. Each letter is a key and a value, a question mark is a record without a key,
 // and a dot is an offset without a record.
 func placed(t *testing.T, offset int64, letters string) []byte {
-	b := batch.NewBuilder(batch.Options{Producer: batch.PlacedProducer(offset)})
+	builder := batch.NewBuilder(batch.Options{Producer: batch.PlacedProducer(offset)})
 	for _, letter := range []byte(letters) {
 		r := record.Record{Value: []byte{letter}, Time: time.UnixMilli(1)}
 		if letter != '?' {
 			r.Key = r.Value
 		}
 		if letter == '.' {
-			b.Skip(1)
+			builder.Skip(1)
 		} else {
-			must(t, b.AddSequenced(&r, uint64(b.Count())+1))
+			must(t, builder.AddSequenced(&r, uint64(builder.Count())+1))
 		}
 	}
-	encoded, err := kafkabatch.Compress(b.Finish(), kafkarecords.Gzip)
+	encoded, err := kafkabatch.Compress(builder.Finish(), kafkarecords.Gzip)
 	must(t, err)
 	return encoded
 }
