@@ -49,7 +49,7 @@ type Settings struct {
 	MaxValueBytes uint64
 	// MaxRanges limits the number of active ranges.
 	MaxRanges uint32
-	// Partitions, if not 0, is the fixed number of active ranges of a log that Kafka clients can use. It is permanent.
+	// Partitions, if not 0, is the fixed number of active ranges of a log that Kafka clients can use. It can only grow.
 	Partitions uint32
 	// Partitioner selects the partition of a record with a key. Only a partitioned topic may have another than the default.
 	Partitioner Partitioner
