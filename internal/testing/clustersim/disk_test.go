@@ -3,6 +3,7 @@
 package clustersim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -76,6 +77,26 @@ func (m *machine) segmentFiles() map[ident.SegmentID]faultfs.FileInfo {
 	return files
 }
 
+// eachStored calls visit with the content of every object, and of every file of the cluster's nodes.
+func (w *world) eachStored(visit func(where string, data []byte)) {
+	for _, key := range w.bucket.Keys("") {
+		visit("object "+key, w.bucket.Bytes(key))
+	}
+	for _, m := range w.machines {
+		if m.removed {
+			continue
+		}
+		disk := m.fs.Clone()
+		for _, file := range disk.Files() {
+			f, err := disk.Open(file.Path)
+			w.must(err)
+			data, err := io.ReadAll(f)
+			w.must(err)
+			visit(file.Path+" of "+m.name, data)
+		}
+	}
+}
+
 // fillableDisk implements diskFaults.full.
 type fillableDisk struct {
 	vfs.FS
@@ -85,7 +106,7 @@ type fillableDisk struct {
 func (d fillableDisk) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	u, err := d.FS.GetDiskUsage(path)
 	if d.m.full > 0 {
-		u.AvailBytes = 1 << 20
+		u.AvailBytes = uint64(cmp.Or(d.m.w.ballast/64, 1<<20)) // less than the store's minimum
 	}
 	return u, err
 }

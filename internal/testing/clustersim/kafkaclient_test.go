@@ -91,7 +91,7 @@ func toKafka(r record.Record, partition int32) *kgo.Record {
 }
 
 func fromKafka(r *kgo.Record) record.Record {
-	converted := record.Record{Key: r.Key, Value: r.Value, Time: r.Timestamp}
+	converted := record.Record{Key: r.Key, Value: r.Value, Time: r.Timestamp, Deleted: r.Value == nil}
 	for _, h := range r.Headers {
 		converted.Headers = append(converted.Headers, record.Header(h))
 	}

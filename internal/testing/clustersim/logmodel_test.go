@@ -23,6 +23,10 @@ type logModel struct {
 	shortened bool
 	// writes describes the records of logs whose writers share keys. In other logs, each key has one writer and one session.
 	writes map[int]write
+	// places has the partitions and offsets that Kafka clients have seen.
+	places  map[int]kafkaPlace
+	growths []*growth
+	removals
 }
 
 // unknownPartition stands for the partition that Quire's own hash chooses for a key.
@@ -45,6 +49,9 @@ type write struct {
 	sequence
 	time     time.Time // zero if the broker chooses it
 	checksum uint32
+	at       time.Time // when it was sent
+	// pinned is set if the writer chose the partition.
+	pinned, tombstone bool
 	// ackedAt is the number of records that had been sent when this one was acknowledged, or zero.
 	ackedAt int
 	// follows is the number of a record without which this one must not be stored, or zero.
@@ -71,7 +78,10 @@ func (l *logModel) precedes(a, b int) bool {
 }
 
 func (w *world) modelOf(topic string) *logModel {
-	return &logModel{w: w, topic: topic, rejected: map[int]error{}, writes: map[int]write{}}
+	return &logModel{
+		w: w, topic: topic, rejected: map[int]error{}, writes: map[int]write{}, places: map[int]kafkaPlace{},
+		removals: removals{byKey: map[string][]int{}, erasable: map[string]int{}, erasedAt: map[int]time.Time{}},
+	}
 }
 
 // emptyLog creates a log without writers.
@@ -88,7 +98,7 @@ func (l *logModel) next() record.Record {
 
 // written records the outcome of a's write, and reports whether it succeeded.
 func (l *logModel) written(a *actor, r record.Record, err error) bool {
-	if n := number(r.Value); a.note(err) {
+	if n := numberOf(r); a.note(err) {
 		l.acked = append(l.acked, n)
 		if entry, ok := l.writes[n]; ok {
 			entry.ackedAt = l.sent
@@ -111,6 +121,8 @@ type view struct {
 	*logModel
 	name      string
 	unordered bool
+	// kafka is set for a Kafka consumer, and resumed for a reader that continues the work of another.
+	kafka, resumed bool
 	// wholePartitions is set if the reader gets all records of each partition in their order.
 	wholePartitions bool
 	seen            map[int]bool
@@ -125,7 +137,7 @@ func (l *logModel) view(name string) *view {
 }
 
 func (v *view) add(r record.Record) {
-	n := number(r.Value)
+	n := numberOf(r)
 	sent, described := v.writes[n]
 	if !described {
 		sent.key = string(r.Key)
@@ -135,15 +147,15 @@ func (v *view) add(r record.Record) {
 	switch last, highest := v.last[sent.sequence], v.highest[sent.line]; {
 	case v.seen[n]:
 		v.w.failf("duplicate", "%s got record %d of key %s twice", v.name, n, r.Key)
-	case n < last && !v.unordered:
+	case n < last && v.keepsOrder(n, last):
 		v.w.failf("order", "%s got record %d of key %s after %d", v.name, n, r.Key, last)
-	case v.precedes(n, highest) && described && !v.unordered:
+	case v.precedes(n, highest) && described && v.keepsOrder(n, highest):
 		v.w.failf("order", "%s got record %d of key %s after %d, which was sent after its acknowledgement", v.name, n, r.Key, highest)
 	case v.rejected[n] != nil:
 		v.w.failf("false-rejection", "%s got record %d, which failed with %v", v.name, n, v.rejected[n])
-	case v.wholePartitions && sent.follows != 0 && !v.seen[sent.follows]:
+	case v.wholePartitions && sent.follows != 0 && !v.seen[sent.follows] && !v.mayBeGone(sent.follows):
 		v.w.failf("hole", "%s got record %d without record %d, which was sent before it on the same connection", v.name, n, sent.follows)
-	case described && checksum(r) != sent.checksum:
+	case described && (checksum(r) != sent.checksum || r.Deleted != sent.tombstone):
 		v.w.failf("content", "%s got record %d with key %s, %d bytes and %d headers, which is not what was sent", v.name, n, r.Key, len(r.Value), len(r.Headers))
 	case !r.Time.IsZero() && !sent.time.IsZero() && r.Time.UnixMilli() != sent.time.UnixMilli():
 		v.w.failf("content", "%s got record %d with the time %v, want %v", v.name, n, r.Time, sent.time)
@@ -161,11 +173,11 @@ func (v *view) gap(g client.Gap) {
 	}
 }
 
-// has returns an error unless the reader got these records, or was notified that it missed as many.
+// has returns an error unless the reader got those of the records that are left, or was notified that it missed as many.
 func (v *view) has(records []int) error {
 	var missing []int
 	for _, n := range records {
-		if !v.seen[n] {
+		if !v.seen[n] && !v.mayLack(n) {
 			missing = append(missing, n)
 		}
 	}

@@ -109,7 +109,7 @@ func (p *pipeline) readResponse(b pipelinedBatch) error {
 	}
 	resp := kmsg.ProduceResponse{Version: produceVersion}
 	p.w.must(resp.ReadFrom(body))
-	if want := number(b.records[0].Value); int(header.CorrelationID) != want {
+	if want := numberOf(b.records[0]); int(header.CorrelationID) != want {
 		p.w.failf("kafka-responses", "%s got the response to request %d, want %d", p.name, header.CorrelationID, want)
 	}
 	result := resp.Topics[0].Partitions[0]
@@ -117,7 +117,7 @@ func (p *pipeline) readResponse(b pipelinedBatch) error {
 		return kafkaStatus(err)
 	}
 	for i, r := range b.records {
-		p.m.place(p.name, number(r.Value), kafkaPlace{b.partition, result.BaseOffset + int64(i)})
+		p.m.place(p.name, numberOf(r), kafkaPlace{b.partition, result.BaseOffset + int64(i)})
 	}
 	p.m.allWritten(p.actor, p.unconfirmed[b.partition], nil)
 	delete(p.unconfirmed, b.partition)
@@ -130,7 +130,7 @@ func (p *pipeline) encodeRequest(b pipelinedBatch) []byte {
 	req.Topics = []kmsg.ProduceRequestTopic{{
 		Topic: p.m.topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: b.partition, Records: p.encodeBatch(b.records)}},
 	}}
-	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(p.name)).AppendRequest(nil, &req, int32(number(b.records[0].Value)))
+	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(p.name)).AppendRequest(nil, &req, int32(numberOf(b.records[0])))
 }
 
 func (p *pipeline) encodeBatch(records []record.Record) []byte {

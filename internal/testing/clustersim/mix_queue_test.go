@@ -5,6 +5,7 @@ package clustersim
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -137,7 +138,7 @@ func (q *mixQueue) work(ctx context.Context, worker *client.Queue) bool {
 	for _, job := range jobs {
 		q.checkOrder(job)
 		d := q.checkDelivery(job, requested)
-		if q.nacked[number(job.Value)] {
+		if q.nacked[numberOf(job.Record)] {
 			handlers.Go(func() { q.checkErrors(ctx, worker, job) })
 		}
 		handlers.Go(func() {
@@ -156,13 +157,13 @@ func (q *mixQueue) work(ctx context.Context, worker *client.Queue) bool {
 
 // checkOrder checks that an ordered queue delivers the jobs of a line in order, each once the previous one is finished.
 func (q *mixQueue) checkOrder(job client.Job) {
-	n := number(job.Value)
+	n := numberOf(job.Record)
 	if q.started.seen[n] {
 		return
 	}
 	q.started.add(job.Record)
 	at := q.writes[n].line
-	if other := q.running[at]; other != 0 && !q.finished[other] && !q.started.unordered {
+	if other := q.running[at]; other != 0 && !q.finished[other] && q.started.keepsOrder(other, n) && !q.mayBeGone(other) {
 		q.w.failf("order", "job %d of %v was delivered before job %d was finished", n, at, other)
 	}
 	q.running[at] = n
@@ -176,7 +177,7 @@ func (q *mixQueue) checkErrors(ctx context.Context, worker *client.Queue, job cl
 	if err != nil || s.State == client.JobDone || len(s.Errors()) == queue.MaxErrors || q.w.firstLevel() < feature.Latest {
 		return
 	}
-	want := fmt.Sprint("job ", number(job.Value), " failed")
+	want := fmt.Sprint("job ", numberOf(job.Record), " failed")
 	if !slices.ContainsFunc(s.Errors(), func(e client.JobError) bool { return e.Reason == want }) {
 		q.w.failf("job-errors", "the %s job has the errors %v, and not %q", s.State, s.Errors(), want)
 	}
@@ -184,11 +185,12 @@ func (q *mixQueue) checkErrors(ctx context.Context, worker *client.Queue, job cl
 
 // checkDelivery checks that no ack, pause or limit forbids the delivery.
 func (q *mixQueue) checkDelivery(job client.Job, requested time.Time) *delivery {
-	w, n, d := q.w, number(job.Value), &delivery{requested, requested.Add(jobLease)}
+	w, n, d := q.w, numberOf(job.Record), &delivery{requested, requested.Add(jobLease)}
 	before := func(t time.Time) bool { return !t.IsZero() && t.Before(requested) }
 	if before(q.ackedAt[n]) {
 		w.failf("ack-not-final", "job %d was delivered %v after its ack, as attempt %d", n, time.Since(q.ackedAt[n]), job.Attempt)
 	}
+	q.checkNotErased(q.started.name, job.Record, requested)
 	if before(q.pausedAt) {
 		w.failf("paused-job", "job %d was delivered %v after a pause", n, time.Since(q.pausedAt))
 	}
@@ -212,7 +214,7 @@ func (q *mixQueue) checkDelivery(job client.Job, requested time.Time) *delivery 
 }
 
 func (q *mixQueue) settle(ctx context.Context, worker *client.Queue, job client.Job) (err error) {
-	n, mayFail := number(job.Value), job.Attempt == 1 && !q.w.steady
+	n, mayFail := numberOf(job.Record), job.Attempt == 1 && !q.w.steady
 	if mayFail && q.has("backoff") && chance(30) {
 		err = job.Nack(ctx, fmt.Sprint("job ", n, " failed"), 0)
 		q.nacked[n] = q.nacked[n] || err == nil
@@ -236,11 +238,12 @@ func (q *mixQueue) settle(ctx context.Context, worker *client.Queue, job client.
 
 // expectFinished returns an error unless every job has been acknowledged, and the queue is empty.
 func (q *mixQueue) expectFinished(ctx context.Context) error {
-	if i := slices.IndexFunc(q.acked, func(n int) bool { return !q.done[n] }); i >= 0 {
+	if i := slices.IndexFunc(q.acked, func(n int) bool { return !q.done[n] && !q.started.mayLack(n) }); i >= 0 {
 		return fmt.Errorf("job %d is not done; it was delivered: %t", q.acked[i], q.started.seen[q.acked[i]])
 	}
 	d, err := q.w.admin.Queue(q.topic, "q").Describe(ctx)
-	if err == nil && d.Depth+d.Dead+d.Missed > 0 {
+	removable := slices.DeleteFunc(slices.Collect(maps.Keys(q.writes)), func(n int) bool { return !q.mayBeGone(n) })
+	if err == nil && (d.Depth+d.Dead > 0 || int(d.Missed) > len(removable)) {
 		return fmt.Errorf("all jobs are done, but the queue is %+v", d)
 	}
 	if q.has("sharded-jobs") && len(d.Brokers) > 1 {

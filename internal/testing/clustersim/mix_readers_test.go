@@ -5,6 +5,8 @@ package clustersim
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/quirelog/quire/client"
 )
@@ -27,7 +29,7 @@ func (m *mix) runMembers(name string) {
 		g := w.client(name).Group(m.topic, "g")
 		w.consume(name, i > 0, func(ctx context.Context) error {
 			return g.Process(ctx, func(_ context.Context, r client.GroupRecord) error {
-				if a.note(nil); !v.seen[number(r.Value)] {
+				if a.note(nil); !v.seen[numberOf(r.Record)] {
 					v.add(r.Record)
 				}
 				r.Tx.Add(sumsTopic, []byte(name), 1)
@@ -39,10 +41,12 @@ func (m *mix) runMembers(name string) {
 	w.finally("group-sum", v.expectSum)
 }
 
-// expectSum returns an error unless the reader's counter equals the number of its records.
+// expectSum returns an error unless the reader's counter equals the number of its records. A record that is removed after its
+// delivery need not be delivered again.
 func (v *view) expectSum(ctx context.Context) error {
 	sum, err := v.w.admin.Counter(sumsTopic).Get(ctx, []byte(v.name))
-	if err == nil && int(sum) != len(v.seen) {
+	least := len(slices.DeleteFunc(slices.Collect(maps.Keys(v.seen)), v.mayBeGone))
+	if err == nil && (int(sum) < least || int(sum) > len(v.seen)) {
 		return fmt.Errorf("%s has committed %d times for %d records", v.name, sum, len(v.seen))
 	}
 	return err

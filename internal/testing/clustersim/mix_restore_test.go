@@ -18,7 +18,8 @@ import (
 
 // mixBackup is a complete backup of a mix.
 type mixBackup struct {
-	name string
+	name  string
+	began time.Time
 	// acked has the records that were acknowledged before the backup began, and unfinished those of them that no worker
 	// had finished by its end.
 	acked, unfinished []int
@@ -30,7 +31,7 @@ func (m *mix) backUpAndRestore() {
 	dir, admin := backup.NewDir(vfs.NewMem(), "backups"), w.client("mix-backup").Admin()
 	var last mixBackup
 	create := func(ctx context.Context) error {
-		acked := m.acked
+		acked, began := m.acked, time.Now()
 		done, err := dir.Create(ctx, admin, archive.Config{Keep: 2})
 		if w.logf("backup %s: stale %v, error %v", done.Name, done.Stale, err); err != nil {
 			return err
@@ -38,7 +39,7 @@ func (m *mix) backUpAndRestore() {
 		if last = (mixBackup{}); done.Partial() || !done.Cut {
 			return fmt.Errorf("backup %s is not a complete cut: %+v", done.Name, done.Stale)
 		}
-		last = mixBackup{done.Name, acked, slices.DeleteFunc(slices.Clone(acked), func(n int) bool { return m.queue == nil || m.queue.finished[n] })}
+		last = mixBackup{done.Name, began, acked, slices.DeleteFunc(slices.Clone(acked), func(n int) bool { return m.queue == nil || m.queue.finished[n] })}
 		return nil
 	}
 	w.writers.Go(func() {
@@ -60,7 +61,7 @@ func (m *mix) backUpAndRestore() {
 }
 
 func (m *mix) restoreTopic(dir *backup.Dir, b mixBackup) {
-	s := source{Client: m.w.admin, topic: "mix-restored", acked: b.acked}
+	s := source{Client: m.w.admin, topic: "mix-restored", acked: b.acked, taken: b.began}
 	m.w.eventually("restore", func(ctx context.Context) error {
 		_, err := dir.RestoreTopics(ctx, backup.TopicTarget{Client: s.Client, Backup: b.name, Topic: m.topic, As: s.topic})
 		return err
@@ -70,7 +71,7 @@ func (m *mix) restoreTopic(dir *backup.Dir, b mixBackup) {
 
 func (m *mix) restoreCluster(dir *backup.Dir, b mixBackup) {
 	m.w.withRestored(dir.Repository, b.name, func(_ context.Context, c *client.Client) {
-		m.scanCopy(source{c, m.topic, b.acked, []string{restoredHost + kafkaPort}})
+		m.scanCopy(source{c, m.topic, b.acked, []string{restoredHost + kafkaPort}, b.began})
 		if m.queue != nil {
 			m.drainCopy(c.Queue(m.topic, "q"), b.unfinished)
 		}
@@ -90,6 +91,7 @@ func (m *mix) scanCopy(s source) {
 // drainCopy finishes the jobs of a restored queue, which must include the unfinished ones.
 func (m *mix) drainCopy(worker *client.Queue, unfinished []int) {
 	q := m.newQueue("the restored queue")
+	q.started.resumed = true
 	m.w.eventually("restored-queue", func(ctx context.Context) error {
 		if err := worker.Resume(ctx); err != nil {
 			return err
@@ -109,7 +111,7 @@ func (m *mix) drainCopy(worker *client.Queue, unfinished []int) {
 				}
 			}
 			for _, job := range jobs {
-				q.finished[number(job.Value)] = true
+				q.finished[numberOf(job.Record)] = true
 			}
 			if err := worker.Ack(ctx, receipts...); err != nil {
 				return err

@@ -3,6 +3,7 @@
 package clustersim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
 )
 
 // source is the mix's topic or a restored copy of it, with the records that it must have.
@@ -21,6 +23,8 @@ type source struct {
 	acked []int
 	// kafkaSeeds replaces the addresses of the cluster's Kafka ports, if it is not nil.
 	kafkaSeeds []string
+	// taken is when the backup of a copy began.
+	taken time.Time
 }
 
 // scan reads a source once. It returns the error of a request, and reports a wrong result as a violation.
@@ -78,11 +82,16 @@ func (m *mix) ofKey(records []int, key string) []int {
 }
 
 func (m *mix) scanAll(ctx context.Context, s source) error {
+	began := time.Now()
 	records, err := s.read(ctx, client.FromStart())
 	if err == nil {
 		v := m.view("a replay of " + s.topic)
 		v.wholePartitions = true
 		v.checkScan(records, s.acked)
+		v.checkDeletes(s.acked, began)
+		for _, r := range records {
+			m.checkNotErased(v.name, r, cmp.Or(s.taken, began))
+		}
 	}
 	return err
 }
@@ -118,11 +127,13 @@ func (m *mix) scanBackward(ctx context.Context, s source) error {
 		if len(page.Items) > 0 {
 			item := pick(page.Items...)
 			found, err := s.Record(ctx, s.topic, item.ID)
-			if err != nil {
+			if status.CodeOf(err) == status.RecordNotFound && m.mayBeGone(numberOf(item.Record)) {
+				found.Record = item.Record
+			} else if err != nil {
 				return err
 			}
 			if checksum(found.Record) != checksum(item.Record) {
-				m.w.failf("wrong-id", "the ID of record %d in %s leads to record %d", number(item.Value), s.topic, number(found.Value))
+				m.w.failf("wrong-id", "the ID of record %d in %s leads to record %d", numberOf(item.Record), s.topic, numberOf(found.Record))
 			}
 		}
 		before, atStart = client.FromCursor(page.Cursor), page.AtStart
@@ -146,7 +157,7 @@ func (m *mix) scanFromTime(ctx context.Context, s source) error {
 	var want []int
 	for _, r := range all {
 		if !r.AppendTime.Before(at) && r.OriginalID() == "" {
-			want = append(want, number(r.Value))
+			want = append(want, numberOf(r))
 		}
 	}
 	if i := slices.IndexFunc(later, func(r record.Record) bool { return r.AppendTime.Before(at) }); i >= 0 {
@@ -159,17 +170,18 @@ func (m *mix) scanFromTime(ctx context.Context, s source) error {
 // scanLatest gets some keys. No acknowledged write may have replaced the value that it gets.
 func (m *mix) scanLatest(ctx context.Context, s source) error {
 	for range 4 {
-		key := m.randomKey()
+		key, began := m.randomKey(), time.Now()
 		item, found, err := s.Cache(s.topic).Get(ctx, key, readOptions()...)
 		if err != nil {
 			return err
 		}
 		got := number(item.Value)
+		m.checkNotErased("a get in "+s.topic, record.Record{Key: key, Value: item.Value}, cmp.Or(s.taken, began))
 		if found && m.writes[got].key != string(key) {
 			m.w.failf("wrong-key", "%s in %s has the value of record %d", key, s.topic, got)
 		}
 		for _, n := range m.ofKey(s.acked, string(key)) {
-			if !found || m.precedes(got, n) {
+			if !found && !m.mayBeGone(n) || found && m.precedes(got, n) {
 				m.w.failf("stale-read", "%s in %s has the value of record %d after record %d was acknowledged", key, s.topic, got, n)
 			}
 		}
@@ -205,6 +217,10 @@ func (m *mix) scanKafkaTimes(ctx context.Context, s source) error {
 		if err != nil {
 			return kafkaStatus(err)
 		}
+		if m.hasHoles() {
+			m.checkSeekAmongHoles(partition, timestamp, got)
+			continue
+		}
 		// Offsets are indexes of the scan. A record that was appended after it may match as well.
 		want := slices.IndexFunc(partition, func(r *kgo.Record) bool { return !r.Timestamp.Before(at) })
 		if newer := int(got) >= len(partition) && (want < 0 || timestamp == highestTime); int(got) != want && !newer {
@@ -212,4 +228,18 @@ func (m *mix) scanKafkaTimes(ctx context.Context, s source) error {
 		}
 	}
 	return err
+}
+
+// checkSeekAmongHoles compares the result of a seek with a scan of its partition. Either may have met records that the other did not.
+func (m *mix) checkSeekAmongHoles(partition []*kgo.Record, timestamp, got int64) {
+	found := slices.IndexFunc(partition, func(r *kgo.Record) bool { return r.Offset == got })
+	for i, r := range partition {
+		better := (got < 0 || r.Offset < got) && r.Timestamp.UnixMilli() >= timestamp
+		if timestamp == highestTime {
+			better = got < 0 || found >= 0 && r.Timestamp.After(partition[found].Timestamp)
+		}
+		if better && !m.mayBeGone(numberOf(fromKafka(r))) || i == found && r.Timestamp.UnixMilli() < timestamp {
+			m.w.failf("kafka-seek", "a seek to %d in partition %d returned offset %d, but offset %d has the time %d", timestamp, r.Partition, got, r.Offset, r.Timestamp.UnixMilli())
+		}
+	}
 }

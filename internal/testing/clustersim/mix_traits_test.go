@@ -23,6 +23,13 @@ var dimensions = []dimension{
 	{[]int{0, 1, 1}, namesOf(topicPartitioners)},
 	{[]int{0, 0, 1}, []string{"tiering"}},
 	{[]int{0, 0, 1}, []string{"large-segments"}},
+	{[]int{0, 0, 0, 0, 0, 1}, []string{"short-segments"}},
+	{[]int{0, 0, 1}, []string{"more-partitions"}},
+	{[]int{0, 0, 0, 1, 1}, []string{"compaction"}},
+	{[]int{0, 1, 1}, []string{"short-tombstones"}},
+	{[]int{0, 0, 1}, []string{"small-key-map"}},
+	{[]int{0, 0, 1}, []string{"erasure"}},
+	{[]int{0, 1}, []string{"held-jobs"}},
 	{[]int{0, 0, 1}, []string{"small-backlog"}},
 
 	{[]int{1, 2, 2, 3}, slices.Concat(namesOf(mixWriters), kafkaWriters)},
@@ -53,9 +60,15 @@ func prerequisites(trait string) []string {
 	switch trait {
 	case "topic-murmur2", "topic-crc32":
 		return []string{"partitions"}
+	case "short-segments", "more-partitions", "compaction":
+		return partitionedTopics
+	case "short-tombstones", "small-key-map":
+		return []string{"compaction"}
+	case "held-jobs":
+		return []string{"erasure", "compaction"}
 	case "tiering":
 		return append([]string{"plain-log"}, partitionedTopics...)
-	case "restore-topic": // restoring a cache into a running cluster needs a real directory
+	case "erasure", "restore-topic": // restoring a cache into a running cluster needs a real directory
 		return append([]string{"plain-log", "indexed-log"}, partitionedTopics...)
 	case "put", "latest-values":
 		return keyedTopics

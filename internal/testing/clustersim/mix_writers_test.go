@@ -119,7 +119,7 @@ func (m *mix) uploadLines(name string) {
 			for _, h := range r.Headers {
 				headers[h.Key] = string(h.Value)
 			}
-			text, err := json.Marshal(map[string]any{"key": string(r.Key), "value": string(r.Value), "headers": headers, "time": r.Time.UTC()})
+			text, err := json.Marshal(map[string]any{"key": string(r.Key), "value": string(r.Value), "headers": headers, "time": r.Time.UTC(), "deleted": r.Deleted})
 			m.w.must(err)
 			body = append(append(body, text...), '\n')
 		}
@@ -167,14 +167,14 @@ func (m *mix) runKafkaProducer(name string) {
 	w, a, session := m.w, m.w.slowActor(name), m.newSession()
 	c := w.kafkaClient(a.name, kgo.DefaultProduceTopic(m.topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(chosen(m.traits, kafkaCodecs)), kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(2<<20),
-		kgo.UnknownTopicRetries(-1), kgo.StopProducerOnDataLossDetected())
+		kgo.UnknownTopicRetries(-1), kgo.StopProducerOnDataLossDetected(), m.metadataAge())
 	w.repeat(func(ctx context.Context) {
 		for _, key := range m.nextKeys() {
 			partition := m.kafkaPartition(key)
 			r := m.newRecord(session, key, partition, kafkaForm)
 			c.Produce(w.ctx, toKafka(r, partition), func(sent *kgo.Record, err error) {
 				if m.written(a, r, kafkaStatus(err)) {
-					m.place(a.name, number(r.Value), kafkaPlace{sent.Partition, sent.Offset})
+					m.place(a.name, numberOf(r), kafkaPlace{sent.Partition, sent.Offset})
 				}
 			})
 			time.Sleep(rand.N(2 * w.latency))

@@ -104,6 +104,7 @@ type plan struct {
 	catalogLogBytes             int64
 	deduplicationBytes          int64
 	busyQueueRate, backlogBytes int
+	keyMapBytes                 int64
 	recoveryInterval            time.Duration
 	// preempt lets the brokers' goroutines overtake each other at locks.
 	preempt bool
@@ -155,9 +156,7 @@ func newPlan(seed uint64) plan {
 		p.drawPlanned(r)
 	}
 	p.drawMix(r)
-	if !slices.Contains(p.faults, "fulldisk") {
-		p.ballast = oneOf[int64](r, 0, 64<<10)
-	}
+	p.ballast = oneOf[int64](r, 0, 64<<10)
 	p.pace = min(p.pace*time.Duration(max(1, len(p.workloads))), maxPause/2)
 	return p
 }
@@ -202,6 +201,9 @@ func (p *plan) drawMix(r *rand.Rand) {
 	}
 	if p.traits.has("sharded-jobs") {
 		p.busyQueueRate = 2
+	}
+	if p.traits.has("small-key-map") {
+		p.keyMapBytes = 1 << 10
 	}
 	if p.traits.has("small-backlog") {
 		p.backlogBytes = 4 << 10

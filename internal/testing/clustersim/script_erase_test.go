@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"testing"
 	"time"
 
@@ -75,17 +74,11 @@ func (w *world) deleteSecrets(m *machine) {
 
 // expectNoSecrets searches every byte of every disk, and checks that the cache has kept its other value.
 func (w *world) expectNoSecrets() {
-	for _, m := range w.machines {
-		disk := m.fs.Clone()
-		for _, file := range disk.Files() {
-			f, err := disk.Open(file.Path)
-			w.must(err)
-			b, err := io.ReadAll(f)
-			if w.must(err); bytes.Contains(b, []byte(secret)) {
-				w.failf("erased", "%s of %s has deleted data", file.Path, m.name)
-			}
+	w.eachStored(func(where string, data []byte) {
+		if bytes.Contains(data, []byte(secret)) {
+			w.failf("erased", "%s has deleted data", where)
 		}
-	}
+	})
 	w.eventually("live-value", func(ctx context.Context) error {
 		items, err := client.Collect(w.admin.Cache("cache").Scan(ctx, nil))
 		if err == nil && len(items) != 1 {

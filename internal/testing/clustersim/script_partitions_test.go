@@ -96,7 +96,7 @@ func (p *partitionWriter) pieces() (list [][]byte) {
 		mark := batch.KafkaMark{ID: batch.ProducerID{0x80, byte(p.id)}, Sequence: uint32(p.sequence + i), Continues: i > 0}
 		b := batch.NewBuilder(batch.Options{Producer: new(mark.Producer())})
 		for k := range pieceRecords {
-			p.w.must(b.AddSequenced(&record.Record{Value: []byte(p.value(i + k)), Time: time.Now()}, uint64(k+1)))
+			p.w.must(b.AddSequenced(&record.Record{Key: []byte("k"), Value: []byte(p.value(i + k)), Time: time.Now()}, uint64(k+1)))
 		}
 		list = append(list, b.Finish())
 	}

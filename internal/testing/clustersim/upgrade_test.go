@@ -3,6 +3,7 @@
 package clustersim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,13 +15,21 @@ import (
 // A plan with the operation or the sequel "upgrade" starts its nodes at feature.Floor. They run today's code, but advertise that level,
 // so the cluster uses the fallbacks in the files compat.go until the last one is upgraded.
 
-// firstLevel returns the feature level of a new machine.
+// firstLevel returns the feature level of the founding machines.
 func (p plan) firstLevel() feature.Level {
 	upgrades := p.sequel == "upgrade" || slices.Contains(p.operations, "upgrade")
-	if !upgrades || chosen(p.traits, topicPartitioners) != "" || p.traits.has("large-headers") { // the floor rejects both
+	if !upgrades || chosen(p.traits, topicPartitioners) != "" || p.traits.has("large-headers", "more-partitions", "compaction", "erasure") { // the floor rejects these
 		return feature.Latest
 	}
 	return feature.Floor
+}
+
+// lowestLevel returns the feature level of a new machine. A cluster whose nodes are all upgraded may reject an older one.
+func (w *world) lowestLevel() feature.Level {
+	if len(w.machines) == 0 {
+		return w.firstLevel()
+	}
+	return slices.MinFunc(w.machines, func(a, b *machine) int { return cmp.Compare(a.level, b.level) }).level
 }
 
 // upgradeNext restarts one of the nodes that are at the floor with the latest level.

@@ -89,6 +89,7 @@ type httpObject struct {
 	Type, Key, Value, Cursor, Detail string
 	Code                             status.Code
 	AtEnd                            bool `json:"at_end"`
+	Deleted                          bool
 	Headers                          map[string]string
 }
 
@@ -102,7 +103,7 @@ func (c httpClient) decode(text []byte) (o httpObject) {
 func (o httpObject) err() error { return status.New(o.Code, "%s", o.Detail) }
 
 func (o httpObject) record() record.Record {
-	r := record.Record{Key: []byte(o.Key), Value: []byte(o.Value)}
+	r := record.Record{Key: []byte(o.Key), Value: []byte(o.Value), Deleted: o.Deleted}
 	for _, name := range namesOf(o.Headers) {
 		r.Headers = append(r.Headers, record.Header{Key: name, Value: []byte(o.Headers[name])})
 	}

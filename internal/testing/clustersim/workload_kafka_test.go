@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/feature"
 )
 
 // kafkaSession is the session and rebalance timeout of a group's members.
@@ -28,11 +30,11 @@ type partitionedLog struct {
 	*logModel
 	partitions int // zero for an elastic topic
 	records    map[kafkaPlace]int
-	places     map[int]kafkaPlace
+	grows      bool
 }
 
 func newPartitionedLog(l *logModel, partitions int) *partitionedLog {
-	return &partitionedLog{l, partitions, map[kafkaPlace]int{}, map[int]kafkaPlace{}}
+	return &partitionedLog{logModel: l, partitions: partitions, records: map[kafkaPlace]int{}}
 }
 
 // place checks that a record has only one place, in the partition of its key, and a place only one record.
@@ -43,16 +45,29 @@ func (l *partitionedLog) place(who string, n int, at kafkaPlace) {
 	if other, ok := l.places[n]; ok && other != at {
 		l.w.failf("kafka-offsets", "%s has record %d at %v, which others had at %v", who, n, at, other)
 	}
-	if sent, ok := l.writes[n]; ok && sent.partition != unknownPartition && sent.partition != at.partition {
+	if sent, ok := l.writes[n]; ok && sent.partition != unknownPartition && sent.partition != at.partition && (sent.pinned || !l.spansGrowth(n, n)) {
 		l.w.failf("kafka-partition", "%s has record %d at %v, want partition %d", who, n, at, sent.partition)
 	}
 	l.records[at], l.places[n] = n, at
 }
 
+// mayBeHole reports whether a consumer may get no record at a place. If no client has seen one there, only the checks of completeness
+// can tell.
+func (l *partitionedLog) mayBeHole(at kafkaPlace) bool {
+	n, known := l.records[at]
+	return l.hasHoles() && (!known || l.mayBeGone(n))
+}
+
 // kafkaTrimWorkload trims a partitioned topic under idempotent producers. Each record must have been stored once.
 func kafkaTrimWorkload(w *world) {
 	t := traits{"partitions", pick(namesOf(kafkaCodecs)...)}
+	for _, name := range []string{"compaction", "erasure", "more-partitions"} {
+		if chance(2) && w.firstLevel() == feature.Latest && !slices.Contains(splitList(*without), name) {
+			t = append(t, name)
+		}
+	}
 	m := w.newMix("ktrim", t, pick(nil, []string{"local-bytes=1", "segment-age=5s"}, []string{"retention-age=3s"})...)
+	m.shortened = true
 	for i := range 2 {
 		m.runKafkaProducer(fmt.Sprint("ktrim-producer", i))
 	}
@@ -81,7 +96,7 @@ func kafkaTrimWorkload(w *world) {
 	})
 }
 
-// kafkaConsumer reads all partitions from their start. Their offsets must have no gaps.
+// kafkaConsumer reads all partitions from their start. It may skip only the offsets of removed records.
 type kafkaConsumer struct {
 	kafkaClient
 	log  *partitionedLog
@@ -92,22 +107,32 @@ type kafkaConsumer struct {
 // newKafkaConsumer returns a consumer that the caller must close.
 func (l *partitionedLog) newKafkaConsumer(s source, name string) *kafkaConsumer {
 	opts := []kgo.Opt{kgo.ConsumeTopics(s.topic), kgo.ConsumeStartOffset(kgo.NewOffset().At(0)), kgo.ConsumeResetOffset(kgo.NoResetOffset())}
+	opts = append(opts, l.metadataAge(), kgo.KeepControlRecords())
 	if s.kafkaSeeds != nil {
 		opts = append(opts, kgo.SeedBrokers(s.kafkaSeeds...))
 	}
 	c := &kafkaConsumer{l.w.dialKafka(name, opts...), l, l.view(name + " of " + s.topic), map[int32]int64{}}
-	c.view.wholePartitions = true
+	c.view.wholePartitions, c.view.kafka = true, true
 	return c
 }
 
-func (c *kafkaConsumer) poll(ctx context.Context, a *actor) []*kgo.Record {
-	records := pollKafka(ctx, a, c.kafkaClient)
-	for _, r := range records {
+func (c *kafkaConsumer) poll(ctx context.Context, a *actor) (records []*kgo.Record) {
+	for _, r := range pollKafka(ctx, a, c.kafkaClient) {
+		for c.next[r.Partition] < r.Offset && c.log.mayBeHole(kafkaPlace{r.Partition, c.next[r.Partition]}) {
+			c.next[r.Partition]++
+		}
 		if r.Offset != c.next[r.Partition] {
 			a.w.failf("kafka-offsets", "%s got offset %d of partition %d, want %d", c.view.name, r.Offset, r.Partition, c.next[r.Partition])
 		}
 		c.next[r.Partition] = r.Offset + 1
-		c.log.place(c.view.name, number(r.Value), kafkaPlace{r.Partition, r.Offset})
+		if at := (kafkaPlace{r.Partition, r.Offset}); r.Attrs.IsControl() {
+			if !c.log.mayBeHole(at) {
+				a.w.failf("kafka-offsets", "%s got a marker in place of the record at %v", c.view.name, at)
+			}
+			continue
+		}
+		records = append(records, r)
+		c.log.place(c.view.name, numberOf(fromKafka(r)), kafkaPlace{r.Partition, r.Offset})
 		c.view.add(fromKafka(r))
 		a.note(nil)
 	}
@@ -139,7 +164,7 @@ func (l *partitionedLog) runKafkaGroup(name string) {
 		opts := []kgo.Opt{
 			kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topic), kgo.Balancers(balancer), kgo.DisableAutoCommit(),
 			kgo.SessionTimeout(kafkaSession), kgo.RebalanceTimeout(kafkaSession), kgo.HeartbeatInterval(time.Second),
-			kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+			kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()), l.metadataAge(),
 		}
 		if static {
 			opts = append(opts, kgo.InstanceID(fmt.Sprint("instance", i)))
@@ -166,7 +191,7 @@ func (g *kafkaGroup) work(ctx context.Context, a *actor, c kafkaClient) {
 	records := pollKafka(polling, a, c)
 	cancel()
 	for _, r := range records {
-		g.place(a.name, number(r.Value), kafkaPlace{r.Partition, r.Offset})
+		g.place(a.name, numberOf(fromKafka(r)), kafkaPlace{r.Partition, r.Offset})
 		g.consumed[kafkaPlace{r.Partition, r.Offset}] = true
 	}
 	if a.failed(kafkaStatus(c.CommitUncommittedOffsets(ctx))) {
@@ -190,7 +215,7 @@ func (g *kafkaGroup) fetchOffsets(ctx context.Context, c kafkaClient) (map[int32
 			g.w.failf("kafka-commit-lost", "the offset of partition %d went from %d to %d", partition, before[partition], now)
 		}
 		for offset := range now {
-			if !g.consumed[kafkaPlace{partition, offset}] {
+			if at := (kafkaPlace{partition, offset}); !g.consumed[at] && !g.mayBeHole(at) {
 				g.w.failf("kafka-skipped", "partition %d is committed up to %d, but no member got offset %d", partition, now, offset)
 			}
 		}
@@ -203,12 +228,12 @@ func (g *kafkaGroup) fetchOffsets(ctx context.Context, c kafkaClient) (map[int32
 func (g *kafkaGroup) expectFinished(ctx context.Context, c kafkaClient) error {
 	offsets, err := g.fetchOffsets(ctx, c)
 	for _, n := range g.acked {
-		if _, placed := g.places[n]; err == nil && !placed {
+		if _, placed := g.places[n]; err == nil && !placed && !g.mayBeGone(n) {
 			err = fmt.Errorf("no member got record %d", n)
 		}
 	}
 	for at := range g.records {
-		if err == nil && at.offset >= offsets[at.partition] {
+		if err == nil && at.offset >= offsets[at.partition] && !g.mayBeHole(at) {
 			err = fmt.Errorf("the group has committed %v, but there is a record at %v", offsets, at)
 		}
 	}

@@ -52,13 +52,24 @@ func mixWorkload(w *world) {
 			m.repeatScan(name, scan)
 		}
 	}
-	m.finalScan("replay", (*mix).scanAll)
+	if m.has("held-jobs") {
+		m.holdJobs()
+	}
+	if m.has("compaction") {
+		m.finalScan("compaction-unfinished", (*mix).scanCompacted)
+	}
+	if m.has("compaction", "erasure") {
+		m.repeatScan("replay", (*mix).scanAll)
+		w.finally("replaced-files", w.leakedFiles)
+	} else {
+		m.finalScan("replay", (*mix).scanAll)
+	}
 	if m.has("restore-topic", "restore-cluster") {
 		m.backUpAndRestore()
 	}
 }
 
-// newMix creates a topic with the given traits, and more settings.
+// newMix creates a topic with the given traits, and more settings. It starts the operators that grow it and erase from it.
 func (w *world) newMix(topic string, t traits, settings ...string) *mix {
 	kind, partitions := client.TopicLog, 0
 	switch {
@@ -86,9 +97,23 @@ func (w *world) newMix(topic string, t traits, settings ...string) *mix {
 	if t.has("large-values") {
 		settings = append(settings, "max-value-bytes=2MiB")
 	}
+	if t.has("short-segments") {
+		settings = append(settings, "segment-age=1s")
+	}
+	m := &mix{partitionedLog: newPartitionedLog(w.modelOf(topic), partitions), traits: t}
+	if t.has("compaction") {
+		settings = append(settings, m.compactionSettings()...)
+	}
 	w.logf("topic %s: %v", topic, settings)
 	w.createTopic(topic, kind, settings...)
-	return &mix{partitionedLog: newPartitionedLog(w.modelOf(topic), partitions), traits: t}
+	w.finalChecks = append(w.finalChecks, func() { m.quiet = true })
+	if m.grows = t.has("more-partitions"); m.grows {
+		m.growDuringStorm()
+	}
+	if t.has("erasure") {
+		m.startEraser()
+	}
+	return m
 }
 
 // newSession returns a name for records whose writer promises to store them in the order in which they are sent.
@@ -118,16 +143,16 @@ func (m *mix) nextKeys() (keys [][]byte) {
 
 // recordForm says which records a kind of request can carry.
 type recordForm struct {
-	// timed is set if the writer chooses the time.
-	timed bool
+	// timed is set if the writer chooses the time, and pinned if it chooses the partition.
+	timed, pinned bool
 	// headerSizes has the sizes of large headers. It is empty if the request has no headers.
 	headerSizes []int
 }
 
 var (
 	putForm    = recordForm{}
-	appendForm = recordForm{true, []int{1 << 10, 12 << 10}}
-	kafkaForm  = recordForm{true, []int{12 << 10, 21 << 10, 100 << 10}}
+	appendForm = recordForm{true, false, []int{1 << 10, 12 << 10}}
+	kafkaForm  = recordForm{true, true, []int{12 << 10, 21 << 10, 100 << 10}}
 )
 
 // newRecord returns a record for a partition, and enters it in the model.
@@ -136,6 +161,9 @@ func (m *mix) newRecord(session string, key []byte, partition int32, form record
 	r.Key, r.Time = key, time.Now()
 	if m.has("scattered-times") {
 		r.Time = r.Time.Add(pick[time.Duration](-1, 1) * between(time.Millisecond, time.Hour))
+	}
+	if m.has("erasure") {
+		r.Value = fmt.Appendf(r.Value, "%s%d%d>", m.marker(), m.sent, -m.sent) // twice, so that a torn write cannot pass for another record
 	}
 	// The sizes are on both sides of a small segment, of a write that bypasses the journal, and of a replication message.
 	if m.mayBeLarge("large-values") {
@@ -147,7 +175,13 @@ func (m *mix) newRecord(session string, key []byte, partition int32, form record
 	if !form.timed {
 		r.Time = time.Time{}
 	}
-	m.writes[m.sent] = write{sequence: sequence{session, line{string(key), partition}}, time: r.Time, checksum: checksum(r)}
+	if m.mayDelete(key) {
+		r.Value, r.Deleted, r.Headers = nil, true, []record.Header{{Key: traceHeader, Value: fmt.Append(nil, m.sent)}}
+	}
+	m.byKey[string(key)] = append(m.byKey[string(key)], m.sent)
+	m.writes[m.sent] = write{
+		sequence: sequence{session, line{string(key), partition}}, time: r.Time, checksum: checksum(r), at: time.Now(), pinned: form.pinned, tombstone: r.Deleted,
+	}
 	return r
 }
 
@@ -164,7 +198,7 @@ func (m *mix) brokerPartition(key []byte) int32 {
 	if name := chosen(m.traits, topicPartitioners); name != "" {
 		return int32(partitioners[name](key, m.partitions))
 	}
-	if m.partitions > 1 {
+	if m.partitions > 1 || m.grows {
 		return unknownPartition
 	}
 	return 0
