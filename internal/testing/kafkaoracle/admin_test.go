@@ -30,12 +30,6 @@ func playAdmin(r *run) {
 	r.describeTopics()
 
 	p := r.createTopic(2)
-	for _, count := range []int32{1, 2, 3} {
-		r.request(fmt.Sprint("from 2 to ", count), &kmsg.CreatePartitionsRequest{
-			Version: r.version(kmsg.CreatePartitions, 0), TimeoutMillis: requestTimeoutMillis, ValidateOnly: true,
-			Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: p.topic, Count: count}, {Topic: r.prefix + "missing", Count: count}},
-		})
-	}
 	r.request("a topic twice", &kmsg.DeleteTopicsRequest{Version: 4, TimeoutMillis: requestTimeoutMillis, TopicNames: []string{p.topic, p.topic}})
 	r.request("the cluster", &kmsg.DescribeClusterRequest{Version: r.version(kmsg.DescribeCluster, 0), EndpointType: 1})
 	r.awaitCoordinator()

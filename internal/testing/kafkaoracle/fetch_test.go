@@ -88,6 +88,9 @@ func (r *run) fetchOnce(f fetch) {
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				size, batches := 0, splitBatches(p.RecordBatches)
+				if len(batches) == 2 && binary.BigEndian.Uint16(batches[1][afterChecksum:])&controlBatch != 0 {
+					batches = batches[:1] // the marker stands for the removed end of that batch
+				}
 				for _, b := range batches {
 					size += len(b)
 				}

@@ -26,18 +26,22 @@ func playLog(r *run) {
 	for _, allowed := range [][]codec{codecs, codecsWithout(zstdCodec)} {
 		l := &logScenario{run: r, partitions: int32(r.between(1, 3)), codecs: allowed, producers: []*producer{r.newProducer(), r.newProducer()}}
 		l.topic = r.createTopic(l.partitions, pick(r, "segment.bytes=1000000", "segment.bytes=100000000")).topic
-		steps := []func(){
-			l.produceBatches, l.produceBatches, l.produceBatches, l.produceBatches, l.retry, l.breakSequence,
-			l.fetchPartitions, l.fetchPartitions, l.readSome, l.readSome, l.seekTime, l.seekTime, l.trimSome,
-		}
-		for range 150 {
-			pick(r, steps...)()
-		}
+		l.playSteps(150)
 		l.poll()
 		l.askForSession()
 		for i := range l.partitions {
 			r.readAll(partition{l.topic, i}, "at the end")
 		}
+	}
+}
+
+func (l *logScenario) playSteps(n int) {
+	steps := []func(){
+		l.produceBatches, l.produceBatches, l.produceBatches, l.produceBatches, l.retry, l.breakSequence,
+		l.fetchPartitions, l.fetchPartitions, l.readSome, l.readSome, l.seekTime, l.seekTime, l.trimSome,
+	}
+	for range n {
+		pick(l.run, steps...)()
 	}
 }
 

@@ -25,6 +25,8 @@ var scenarios = []struct {
 	{"burst", playBursts},
 	{"seek", playSeeks},
 	{"retention", playRetention},
+	{"compaction", playCompaction},
+	{"partitions", playAddedPartitions},
 	{"offsets", playOffsets},
 	{"groups", playGroups},
 	{"configs", playConfigs},
