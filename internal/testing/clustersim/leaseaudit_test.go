@@ -34,6 +34,8 @@ type auditedLease struct {
 	claimed, until time.Time
 	// acks and others count the requests that may have settled the job.
 	acks, others int
+	// erasable, if not nil, reports whether an erasure may have canceled the job.
+	erasable func() bool
 }
 
 // exchange is a request that waits for its response.
@@ -129,6 +131,9 @@ func (a *leaseAudit) onRefusal(receipts []string, isAck bool) {
 	for _, receipt := range receipts {
 		l := a.leases[receipt]
 		if l == nil || l.others > 0 || l.acks > 0 && !isAck || time.Until(l.until) < clockTolerance || !a.w.protectsLeasesSince(l.claimed) {
+			return
+		}
+		if l.erasable != nil && l.erasable() {
 			return
 		}
 		controls := slices.Concat(a.controls[l.job], a.controls[jobName{topic: l.job.topic, queue: l.job.queue}])

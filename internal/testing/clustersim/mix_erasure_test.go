@@ -116,58 +116,11 @@ func (e *eraser) searchStorage() {
 	}
 }
 
-// maxHeldJobs limits the dead letters and retries of the queue "held".
-const maxHeldJobs = 60
-
-// holdJobs runs a queue whose jobs become dead letters, or retries that outlast the run. Both have copies of their records, which
-// only an erasure may remove.
-func (m *mix) holdJobs() {
-	w, a := m.w, &actor{w: m.w, name: "mix-holder"}
-	q, dead, waiting := w.client(a.name).Queue(m.topic, "held"), []int{}, map[int]string{}
-	w.writers.Go(func() {
-		for len(dead)+len(waiting) < maxHeldJobs && w.pause(w.writing) {
-			requested := time.Now()
-			jobs, err := q.Claim(w.writing, 2, client.ClaimLease(jobLease))
-			a.note(err)
-			for _, job := range jobs {
-				m.checkNotErased(a.name, job.Record, requested)
-				if n := numberOf(job.Record); n%2 == 0 && a.note(job.Reject(w.writing, "held")) {
-					dead = append(dead, n)
-				} else if n%2 == 1 && a.note(job.Nack(w.writing, "held", 24*time.Hour)) {
-					waiting[n] = job.ID
-				}
-			}
-		}
-	})
-	w.finally("held-jobs", func(ctx context.Context) error {
-		if len(dead)+len(waiting) == 0 {
-			return nil
-		}
-		letters, err := client.Collect(q.DeadLetters(ctx))
-		v := m.view("the dead letters")
-		v.unordered = true
-		for _, letter := range letters {
-			m.checkNotErased(v.name, letter.Record, time.Now())
-			v.add(letter.Record)
-		}
-		for _, n := range dead {
-			if err == nil && !v.seen[n] && n > m.erasable[m.writes[n].key] {
-				err = fmt.Errorf("dead letter %d is gone, but was not erased", n)
-			}
-		}
-		return cmp.Or(err, m.expectWaiting(ctx, q, waiting))
-	})
-}
-
-// expectWaiting returns an error unless the jobs with these IDs are unfinished, except for those whose records may be gone.
-func (m *mix) expectWaiting(ctx context.Context, q *client.Queue, ids map[int]string) error {
-	for n, id := range ids {
-		if m.mayBeGone(n) {
-			continue
-		}
-		if s, err := q.JobStatus(ctx, id); err != nil || s.State == client.JobDone {
-			return fmt.Errorf("the retry of job %d is %q, error %v", n, s.State, err)
-		}
+// checkErasableJob checks that a delivered job was not erased before, and lets an erasure of its key end its lease.
+func (m *mix) checkErasableJob(worker string, job client.Job, requested time.Time) {
+	m.checkNotErased(worker, job.Record, requested)
+	if l, n := m.w.audit.leases[job.Receipt], numberOf(job.Record); l != nil {
+		erasable, key := m.erasable, string(job.Key)
+		l.erasable = func() bool { return n <= erasable[key] }
 	}
-	return nil
 }

@@ -190,7 +190,7 @@ func (q *mixQueue) checkDelivery(job client.Job, requested time.Time) *delivery 
 	if before(q.ackedAt[n]) {
 		w.failf("ack-not-final", "job %d was delivered %v after its ack, as attempt %d", n, time.Since(q.ackedAt[n]), job.Attempt)
 	}
-	q.checkNotErased(q.started.name, job.Record, requested)
+	q.checkErasableJob(q.started.name, job, requested)
 	if before(q.pausedAt) {
 		w.failf("paused-job", "job %d was delivered %v after a pause", n, time.Since(q.pausedAt))
 	}
