@@ -170,7 +170,7 @@ func (w *world) expectEmptyQueue(topic string) {
 		w.eventually("queue-stuck", func(ctx context.Context) error {
 			d, err := w.admin.Queue(topic, "q").Describe(ctx)
 			if err != nil || d.Depth >= lowest {
-				return fmt.Errorf("%s: %+v, error %v", topic, d, err)
+				return fmt.Errorf("%s: %+v, counts %+v, holds %+v, error %v", topic, d, d.Counts, d.Holds, err)
 			}
 			lowest = d.Depth
 			return nil
