@@ -273,30 +273,38 @@ func TestBackupTakesNewCutWhenSegmentIsReplaced(t *testing.T) {
 // The followers have stored an append when its leader is paused. When that resumes, the append's segment is no longer in the catalog.
 func TestPausedLeaderDoesNotRepeatAppendInReplacedSegment(t *testing.T) {
 	withAllServers(t, func(w *world, n1, n2 *machine) {
-		l := w.newChangelog(n2)
-		l.put("k")
-		old, c := n2.topic("t").Ranges[0].Open.ID, w.admin
-		hear := faults["deaf"](w, n2)
-		w.writers.Go(func() {
-			if err := produce(c, "t", 1)(w.ctx); noEffect(err) {
-				w.failf("false-rejection", "the stored append failed with %v", err)
-			}
-		})
-		l.sent++
-		time.Sleep(20 * time.Millisecond)
-		resume := pauseProcess(w, n2)
-		w.net.reset(func(c *conn) bool { return c.owner.host == n2.name && c.dialer != "client" }) // drops the acknowledgements
-		w.admin = w.via(n1)
-		l.put("k")
-		l.enableCompaction()
-		w.watch("the replacement", func() bool { return n1.topic("t").Ranges[0].Segment(old) == nil })
-		w.logf("HEAL pause")
-		hear()
-		resume()
-		w.await("flush", &w.writers)
-		l.expectCompacted()
-		l.expectEnd()
+		for range 4 { // it may learn of the seal just before the replacement
+			w.replaceWhilePaused(n1, n2)
+			w.eventually("delete", w.deleteTopics)
+		}
 	})
+}
+
+func (w *world) replaceWhilePaused(n1, n2 *machine) {
+	l := w.newChangelog(n2)
+	l.put("k")
+	old, c := n2.topic("t").Ranges[0].Open.ID, w.admin
+	hear := faults["deaf"](w, n2)
+	w.writers.Go(func() {
+		if err := produce(c, "t", 1)(w.ctx); noEffect(err) {
+			w.failf("false-rejection", "the stored append failed with %v", err)
+		}
+	})
+	l.sent++
+	time.Sleep(20 * time.Millisecond)
+	resume := pauseProcess(w, n2)
+	w.net.reset(func(c *conn) bool { return c.owner.host == n2.name && c.dialer != "client" }) // drops the acknowledgements
+	w.admin = w.via(n1)
+	l.put("k")
+	l.enableCompaction()
+	w.watch("the replacement", func() bool { return n1.topic("t").Ranges[0].Segment(old) == nil })
+	time.Sleep(50 * time.Millisecond)
+	w.logf("HEAL pause")
+	hear()
+	resume()
+	w.await("flush", &w.writers)
+	l.expectCompacted()
+	l.expectEnd()
 }
 
 // A replacement has no producer fields, so the next leader can recognize the retry only from a later snapshot.
