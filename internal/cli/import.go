@@ -65,7 +65,7 @@ func (a *app) importKafkaCommand() *cobra.Command {
 	flags.StringSliceVar(&f.topics, "topic", nil, "topics to copy")
 	flags.StringVar(&f.into, "into", "", "`NAME` of the copy, if there is one topic (default: its name at the source)")
 	flags.BoolVar(&f.options.Elastic, "elastic", false, "copy into topics without partitions, which only native clients can use")
-	flags.BoolVar(&f.options.Renumber, "renumber", false, "give a new copy offsets from 0 without gaps, as older brokers require")
+	flags.BoolVar(&f.options.Renumber, "renumber", false, "give a new copy offsets from 0 without gaps, instead of the source's")
 	flags.BoolVar(&f.follow, "follow", false, "keep copying new records until interrupted")
 	flags.StringSliceVar(&f.groups, "groups", nil, "consumer groups whose positions to copy; they must have no members")
 	flags.StringVar(&f.as, "as", "", "`KIND` of group to create: kafka or native (default: kafka, or native with --elastic)")

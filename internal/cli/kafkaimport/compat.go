@@ -7,12 +7,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// checkCanKeepOffsets returns an error unless all nodes of the cluster can skip offsets.
-func (im *Import) checkCanKeepOffsets(ctx context.Context) error {
+// fitOlderCluster makes a new copy a renumbered one, as in earlier releases, unless all nodes of the cluster can skip offsets.
+func (im *Import) fitOlderCluster(ctx context.Context) error {
+	if !im.cfg.keepsOffsets() {
+		return nil
+	}
 	login, err := im.cfg.Client.Admin().Whoami(ctx)
 	if status.CodeOf(err) == status.NotSupported || err == nil && !feature.Level(login.FeatureLevel).Has(feature.SkippedOffsets) {
-		return status.New(status.NotSupported,
-			"keeping the source's offsets requires a newer version on all nodes: finish the upgrade, or accept new offsets with --renumber")
+		im.cfg.Warn("topic %s is renumbered: keeping the source's offsets requires a newer version on all nodes", im.cfg.Into)
+		im.cfg.Renumber, err = true, nil
 	}
 	return err
 }

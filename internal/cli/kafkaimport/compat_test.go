@@ -3,6 +3,8 @@ package kafkaimport_test
 import (
 	"context"
 	"net"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/quirelog/quire/internal/base/feature"
@@ -11,7 +13,6 @@ import (
 	"github.com/quirelog/quire/internal/server/native"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
-	"github.com/quirelog/quire/status"
 )
 
 // olderCluster reports the feature level of a cluster that cannot skip offsets.
@@ -21,7 +22,7 @@ func (olderCluster) Directory() api.Directory {
 	return api.Directory{Level: feature.Partitions.Level()}
 }
 
-func TestOlderClusterNeedsRenumber(t *testing.T) {
+func TestOlderClusterGetsRenumberedCopy(t *testing.T) {
 	inWorld(t, func(w *world) {
 		n, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20}})
 		w.check(err)
@@ -36,11 +37,10 @@ func TestOlderClusterNeedsRenumber(t *testing.T) {
 		})
 
 		w.produce(6)
-		_, err = w.try(config{})
-		w.wantError(err, status.NotSupported, "--renumber")
-		_, err = w.quire.Admin().DescribeTopic(w.Context(), "orders")
-		w.wantError(err, status.TopicNotFound, "")
-		w.run(config{Renumber: true})
+		w.run(config{})
+		if !slices.ContainsFunc(w.warnings, func(s string) bool { return strings.Contains(s, "is renumbered") }) {
+			w.Errorf("got the warnings %q", w.warnings)
+		}
 		w.wantCopy("orders")
 	})
 }

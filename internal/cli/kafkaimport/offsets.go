@@ -18,11 +18,8 @@ import (
 // keepsOffsets reports whether a new copy gets the source's offsets.
 func (c *Config) keepsOffsets() bool { return !c.Elastic && !c.Renumber }
 
-// beginAtSourceOffsets makes the first checkpoint, whose cursor is at the end of the empty destination, one that keeps offsets.
+// beginAtSourceOffsets makes the first checkpoint, whose cursor is at the end of the empty destination, one that keeps offsets if it can.
 func (im *Import) beginAtSourceOffsets(ctx context.Context) error {
-	if err := im.checkCanKeepOffsets(ctx); err != nil {
-		return err
-	}
 	described, err := im.cfg.Client.Admin().DescribeTopic(ctx, im.cfg.Into)
 	if err != nil {
 		return err
@@ -40,7 +37,11 @@ func (im *Import) beginAtSourceOffsets(ctx context.Context) error {
 		used = used || p.Filled > p.Next
 	}
 	if used {
-		return conflict("its trimmed records have used up offsets of the source, so it needs --renumber")
+		im.cfg.Warn("topic %s is renumbered: its trimmed records have used up offsets of the source", im.cfg.Into)
+		for i := range im.state.Partitions {
+			im.state.Partitions[i].Filled = 0
+		}
+		return nil
 	}
 	im.state.Version = keptOffsetsVersion
 	return nil

@@ -146,8 +146,10 @@ func TestTrimmedTopicCannotKeepOffsets(t *testing.T) {
 		_, err := w.quire.Produce(w.Context(), "orders", record.Record{})
 		w.check(err)
 		w.trimCopy(w.endOfCopy())
-		_, err = w.try(config{})
-		w.wantError(err, status.ConditionFailed, "needs --renumber")
+		w.run(config{})
+		if !slices.ContainsFunc(w.warnings, func(s string) bool { return strings.Contains(s, "is renumbered") }) {
+			w.Errorf("got the warnings %q", w.warnings)
+		}
 	})
 }
 

@@ -120,6 +120,9 @@ func (im *Import) open(ctx context.Context) (err error) {
 	if im.source, err = im.cfg.Source.describe(ctx, im.cfg.Topic); err != nil {
 		return err
 	}
+	if err := im.fitOlderCluster(ctx); err != nil {
+		return err
+	}
 	if im.topic, err = im.openTopic(ctx); err != nil {
 		return err
 	}
@@ -244,9 +247,6 @@ func (im *Import) createTopic(ctx context.Context, configs map[string]*string, s
 	admin, cfg := im.cfg.Client.Admin(), client.TopicConfig{Settings: settings}
 	if !im.cfg.keepsOffsets() {
 		return admin.CreateTopic(ctx, im.cfg.Into, cfg)
-	}
-	if err := im.checkCanKeepOffsets(ctx); err != nil {
-		return client.Topic{}, err
 	}
 	var layout client.RestoreLayout
 	for _, b := range im.source.bounds {
