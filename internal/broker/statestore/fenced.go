@@ -5,8 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
@@ -60,7 +58,7 @@ func (f Fenced) Write(ctx context.Context, changes ...kv.Change) error {
 	if err := f.StopLateWrites(ctx); err != nil { // once, or the groups would wait in turn for a store that is down
 		return err
 	}
-	var writing errgroup.Group
+	var writes []func() error
 	for len(changes) > 0 {
 		var ops []leader.KeyWrite
 		for size := 0; len(changes) > 0; changes = changes[1:] {
@@ -72,14 +70,14 @@ func (f Fenced) Write(ctx context.Context, changes ...kv.Change) error {
 				ops[len(ops)-1].Change = leader.KeyDelete
 			}
 		}
-		writing.Go(func() error {
+		writes = append(writes, func() error {
 			if err := f.reservePuts(ctx, ops); err != nil {
 				return err
 			}
 			return f.Apply(ctx, ops)[0]
 		})
 	}
-	return writing.Wait()
+	return writeConcurrently(writes)
 }
 
 // Delete removes keys, and retries transient errors until ctx is done or the caller is no longer responsible.

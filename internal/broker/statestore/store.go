@@ -90,7 +90,7 @@ func (s *Store) Put(ctx context.Context, key, value []byte, version string) (str
 // error any subset may have been applied. A caller that may have been deposed must check that before it
 // retries.
 func (s *Store) Write(changes ...kv.Change) error {
-	var writing errgroup.Group
+	var writes []func() error
 	for len(changes) > 0 {
 		n := 0
 		for size := 0; n < len(changes) && size < leader.KeyedBatchBytes; n++ {
@@ -98,13 +98,36 @@ func (s *Store) Write(changes ...kv.Change) error {
 		}
 		some := changes[:n]
 		changes = changes[n:]
-		writing.Go(func() error {
+		writes = append(writes, func() error {
 			answered := make(chan error, 1)
 			s.keys.ChangeAll(some, func(err error) { answered <- err })
 			return <-answered
 		})
 	}
-	return writing.Wait()
+	return writeConcurrently(writes)
+}
+
+// writeConcurrently runs the parts of one write at once. Together they may exceed the range's backlog at every attempt, so those that were
+// rejected for that are then sent one at a time.
+func writeConcurrently(writes []func() error) error {
+	var writing errgroup.Group
+	rejected := make([]bool, len(writes))
+	for i, write := range writes {
+		writing.Go(func() error {
+			err := write()
+			if rejected[i] = len(writes) > 1 && status.CodeOf(err) == status.Overloaded; rejected[i] {
+				return nil
+			}
+			return err
+		})
+	}
+	err := writing.Wait()
+	for i := 0; err == nil && i < len(writes); i++ {
+		if rejected[i] {
+			err = writes[i]()
+		}
+	}
+	return err
 }
 
 // Delete removes keys unconditionally, retrying transient errors until ctx is done. It is idempotent.
