@@ -55,8 +55,8 @@ func (r *topicRestore) adaptToLevel(ctx context.Context, t *catalog.Topic, c *Co
 }
 
 // checkLayout returns an error if the cluster cannot give each partition its number and its keys.
-func (r *topicRestore) checkLayout(layout client.RestoreLayout) error {
-	if slices.IsSorted(layout.Hashes) {
+func (r *topicRestore) checkLayout(t *catalog.Topic, layout client.RestoreLayout) error {
+	if slices.IsSorted(layout.Hashes) && len(layout.Hashes) == int(t.Settings.Partitions) {
 		return nil
 	}
 	return r.level.Require(feature.AddedPartitions, "restoring a topic that has gained partitions")

@@ -2,9 +2,11 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -32,10 +34,27 @@ const (
 	wholeBatchBytes = partitionBatchBytes / 4
 )
 
-// layoutOf returns where the partitions of t begin, if it has any.
+// splitsOf returns the ranges that were split to add partitions, in that order, from the first that has readable records. A restore
+// repeats these splits, which keeps the records of the keys that they have moved in order for native readers.
+func splitsOf(t *catalog.Topic) (splits []*catalog.Range) {
+	readable := map[ident.RangeID]bool{}
+	for _, p := range t.Partitions() {
+		for _, link := range t.ReadableChain(p) {
+			readable[link.ID] = link.UsersBeforeEnd() > link.First().UserBefore
+		}
+	}
+	splits = slices.DeleteFunc(slices.Clone(t.Ranges), func(r *catalog.Range) bool { return r.Link == nil || !r.Sealed() })
+	slices.SortFunc(splits, func(a, b *catalog.Range) int { return cmp.Compare(a.Children[0], b.Children[0]) })
+	for len(splits) > 0 && !readable[splits[0].ID] {
+		splits = splits[1:]
+	}
+	return splits
+}
+
+// layoutOf returns where the first partitions of t begin, if it has any.
 func layoutOf(t *catalog.Topic) (layout client.RestoreLayout) {
 	if t.Partitioned() {
-		for _, p := range t.Partitions() {
+		for _, p := range t.Partitions()[:int(t.Settings.Partitions)-len(splitsOf(t))] {
 			layout.Hashes = append(layout.Hashes, uint64(p.KeyRange.First))
 			layout.Offsets = append(layout.Offsets, t.FirstOffset(p))
 		}
@@ -51,42 +70,56 @@ func (r *topicRestore) restorePartitions(ctx context.Context, t *catalog.Topic, 
 		mu.Unlock()
 		return r.pace.Wait(ctx, int(bytes))
 	}
+	admin, partitions := r.to.Client.Admin(), t.Partitions()
+	next := layoutOf(t).Offsets // has an entry for each partition that exists so far
+	restore := func(ctx context.Context, partition int, link *catalog.Range) error {
+		if !slices.Contains(t.ReadableChain(partitions[partition]), link) {
+			return nil
+		}
+		w := newPartitionWriter(admin, c.As, partition, next[partition], r.canSkipOffsets())
+		err := r.restoreLink(ctx, t, link, w, advance)
+		mu.Lock()
+		defer mu.Unlock()
+		if c.Records, next[partition] = c.Records+w.records, w.next; w.shifted {
+			c.Shifted = append(c.Shifted, partition)
+		}
+		return err
+	}
+	for _, parent := range splitsOf(t) {
+		if err := restore(ctx, int(parent.Link.Partition), parent); err != nil {
+			return err
+		}
+		next = append(next, 0)
+		settings := client.TopicSettings{"retention-hold-bytes": strconv.FormatUint(t.Settings.RetentionHoldBytes, 10)} // or it would grow too
+		if _, err := admin.AlterTopic(ctx, c.As, settings.Partitions(len(next))); err != nil {
+			return err
+		}
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(partitionCopies)
-	for i, p := range t.Partitions() {
-		group.Go(func() error {
-			w := newPartitionWriter(r.to.Client.Admin(), c.As, i, t.FirstOffset(p), r.canSkipOffsets())
-			err := r.restorePartition(ctx, t, p, w, advance)
-			mu.Lock()
-			defer mu.Unlock()
-			if c.Records += w.records; w.shifted {
-				c.Shifted = append(c.Shifted, i)
-			}
-			return err
-		})
+	for i, p := range partitions {
+		group.Go(func() error { return restore(ctx, i, p) })
 	}
 	err := group.Wait()
 	slices.Sort(c.Shifted)
 	return err
 }
 
-// restorePartition copies the partition whose active range is p, and calls advance with the size of each batch.
-func (r *topicRestore) restorePartition(
-	ctx context.Context, t *catalog.Topic, p *catalog.Range, w *partitionWriter, advance func(context.Context, uint32) error,
+// restoreLink copies one range of a partition, and calls advance with the size of each batch.
+func (r *topicRestore) restoreLink(
+	ctx context.Context, t *catalog.Topic, link *catalog.Range, w *partitionWriter, advance func(context.Context, uint32) error,
 ) error {
-	for _, link := range t.ReadableChain(p) {
-		alone := *t
-		alone.Ranges = []*catalog.Range{link}
-		for b, err := range r.Records(ctx, r.about, &alone) {
-			if err != nil {
-				return err
-			}
-			if err := errors.Join(w.copy(ctx, b, link.KafkaOffset(b.Header().UserBefore)), advance(ctx, b.Header().Size)); err != nil {
-				return err
-			}
+	alone := *t
+	alone.Ranges = []*catalog.Range{link}
+	for b, err := range r.Records(ctx, r.about, &alone) {
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(w.copy(ctx, b, link.KafkaOffset(b.Header().UserBefore)), advance(ctx, b.Header().Size)); err != nil {
+			return err
 		}
 	}
-	if err := w.skipTo(ctx, p.KafkaOffset(p.Open.UserBefore)); err != nil {
+	if err := w.skipTo(ctx, link.KafkaOffset(link.UsersBeforeEnd())); err != nil {
 		return err
 	}
 	return w.flush(ctx)

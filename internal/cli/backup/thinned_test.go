@@ -174,3 +174,31 @@ func TestSkippingOffsetsNeedsManage(t *testing.T) {
 	mover := grant(t, c.admin, client.Access{Name: "mover", Tenant: "acme", Allow: []string{"write:orders", "manage:orders"}})
 	must(t, dial(t, mover).Admin().RestoreBatch(t.Context(), "orders", 0, placed(t, 5, "a")))
 }
+
+func TestRestoredTopicKeepsKeyOrderAcrossAddedPartitions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newInMemory(t, nil, "partitions", "2")
+		for round, partitions := range []int{3, 5, 9, 10} {
+			c.alterOrders(client.TopicSettings{}.Partitions(partitions))
+			for key := range byte(30) {
+				_, err := c.Produce(t.Context(), "orders", record.Record{Key: []byte{key}, Value: []byte{byte(round)}})
+				must(t, err)
+			}
+		}
+		c.restoreAgain(c.Client)
+		var rounds [30][]byte
+		for from, atEnd := client.FromStart(), false; !atEnd; {
+			page, err := c.Fetch(t.Context(), "again", from)
+			must(t, err)
+			for _, r := range page.Records {
+				rounds[r.Key[0]] = append(rounds[r.Key[0]], r.Value...)
+			}
+			from, atEnd = client.FromCursor(page.Cursor), page.AtEnd
+		}
+		for key, got := range rounds {
+			if !slices.Equal(got, []byte{0, 1, 2, 3}) {
+				t.Errorf("key %d has the values %v", key, got)
+			}
+		}
+	})
+}

@@ -233,8 +233,11 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 		maps.DeleteFunc(settings, func(name, _ string) bool { return slices.Contains(compactionSettings, name) })
 	}
 	layout := layoutOf(t)
-	if err := r.checkLayout(layout); err != nil {
+	if err := r.checkLayout(t, layout); err != nil {
 		return client.Topic{}, err
+	}
+	if t.Partitioned() {
+		settings["partitions"] = fmt.Sprint(len(layout.Hashes))
 	}
 	for {
 		made, err := r.to.Client.Admin().CreateRestoredTopicWithLayout(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings}, layout)
