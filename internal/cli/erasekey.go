@@ -69,6 +69,7 @@ func (a *app) previewKeyErasure(ctx context.Context, topic string, keys [][]byte
 		if a.json {
 			return a.printJSON(map[string]any{"dry_run": true, "records": found.Records, "keys": len(keys), "keys_found": found.Keys})
 		}
+		fmt.Fprintln(a.stderr, "note: only the log is counted; an erasure also removes copies in queues, such as the dead letters of trimmed records")
 		_, err = fmt.Fprintf(a.stdout, "would erase %s from %s; found %d of %s\n", plural(found.Records, "record"), topic, found.Keys, plural(len(keys), "key"))
 		return err
 	})

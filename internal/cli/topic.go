@@ -84,6 +84,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 	for _, s := range settings {
 		flags.String(s.Name, "", fmt.Sprintf("%s (%s; default %s)", strings.ReplaceAll(s.Meaning, "`", ""), s.Allowed, s.Default))
 	}
+	flags.Lookup("compact").NoOptDefVal = "true"
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg := client.TopicConfig{Type: topicType, Settings: map[string]string{}}
 		for _, s := range settings {

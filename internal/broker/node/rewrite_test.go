@@ -243,3 +243,27 @@ func TestQuietPartitionSealsOneSegmentADay(t *testing.T) {
 		})
 	}
 }
+
+func TestDeleteOfMovedKeyOutlivesItsOldValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := open(t, vfs.NewMem())
+		create(t, b, "t", map[string]string{"partitions": "1", "compact": "true", "compact-within": "1s", "tombstone-age": "1s"})
+		write := func(keys []string, value string) {
+			changes := batch.NewBuilder(batch.Options{})
+			for _, key := range keys {
+				_ = changes.AddRecord(&record.Record{Key: []byte(key), Value: []byte(value), Deleted: value == "", Time: time.Now()})
+			}
+			expectProduce(t, b, "t", changes.Finish(), "appended")
+		}
+		write(numbers(0, 20), "old")
+		if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"partitions": "4"}); err != nil {
+			t.Fatal(err)
+		}
+		write(numbers(0, 40), "")
+		time.Sleep(10 * time.Second)
+		got, _ := readAll(t, b, "t", logreader.Start{}, 0)
+		if moved := slices.Index(got, ""); moved <= 0 || len(got) != 2*moved {
+			t.Errorf("got %q, want the values of the moved keys, and a delete for each of them", got)
+		}
+	})
+}

@@ -58,6 +58,9 @@ func (t *turn) runPass(ctx context.Context, pass *rewriteplan.Pass, spans []rewr
 	if err := t.checkSpace(); err != nil {
 		return err
 	}
+	if err := t.findMovedKeys(ctx, pass.Moved); err != nil {
+		return err
+	}
 	defer t.memory.Store(0)
 	for _, s := range spans {
 		for i := range s.Segments {
@@ -74,6 +77,26 @@ func (t *turn) runPass(ctx context.Context, pass *rewriteplan.Pass, spans []rewr
 		}
 		if err := t.filter(ctx, s.Range, s.Segments, pass); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+func (t *turn) findMovedKeys(ctx context.Context, moved *rewriteplan.MovedKeys) error {
+	if moved == nil {
+		return nil
+	}
+	add := func(h *batch.Header, b []byte) (stop bool, err error) {
+		if h.Kind != batch.Control {
+			err = t.thinner.Scan(b, moved.Add)
+		}
+		return false, err
+	}
+	for _, r := range moved.Sources {
+		for i := range r.Segments {
+			if _, err := t.scan(ctx, r, &r.Segments[i], add); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -38,7 +39,7 @@ func (t *Topic) grow(ctx context.Context, n uint32) (err error) {
 		case code == status.LimitReached || code == status.DiskFull:
 			return status.New(code, "topic %s has only %d of %d partitions: %w", t.Name(), have, n, err)
 		case ctx.Err() != nil || t.b.ctx.Err() != nil || time.Since(progressed) > growthStallTimeout:
-			t.b.log.Warn("stopped adding partitions", "topic", t.Name(), "partitions", have, "requested", n, "err", err)
+			t.b.log.Warn("stopped adding partitions", "topic", t.Name(), "partitions", have, "requested", n, "err", cmp.Or(err, ctx.Err()))
 			return status.New(status.Timeout, "topic %s has only %d of %d partitions so far: repeat the request to add the others", t.Name(), have, n)
 		}
 		if err = state.activeRange(state.Info.NextToSplit().KeyRange.First).addPartitionOnLeader(ctx); err != nil {

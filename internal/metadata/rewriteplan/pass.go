@@ -15,6 +15,9 @@ const KeyBytes = 64
 // Pass is one compaction of a partition. It first learns the last offset of each key among the new records, until its memory is full. It
 // is then the Filter that drops the earlier records of those keys. Segments must be replaced oldest first. All offsets are Kafka offsets.
 type Pass struct {
+	// Moved must be filled before the pass filters, unless it is nil.
+	Moved *MovedKeys
+
 	topic  ident.TopicID
 	before catalog.Compaction
 	// end is the offset up to which the pass compacts, and tombstonesBelow the one below which it drops tombstones.
@@ -29,8 +32,14 @@ type Pass struct {
 
 // NewPass starts the pass that is due in a partition.
 func NewPass(p *Partition, d Due, memory int64) *Pass {
+	var moved *MovedKeys
+	if d.Tombstones > 0 {
+		if moved = newMovedKeys(p.Topic, p.Active, memory/4); moved != nil {
+			memory -= memory / 4
+		}
+	}
 	return &Pass{
-		topic: p.Topic.ID, before: p.Active.Compacted(), end: d.End, tombstonesBelow: d.Tombstones,
+		Moved: moved, topic: p.Topic.ID, before: p.Active.Compacted(), end: d.End, tombstonesBelow: d.Tombstones,
 		last: map[catalog.KeyDigest]uint64{}, maxKeys: max(int(memory/KeyBytes), 1),
 	}
 }
@@ -96,8 +105,11 @@ func (p *Pass) Keeps(r *catalog.Range, h *batch.Header, e *batch.Entry) bool {
 	if h.Kind != batch.Data {
 		return !known || last < at // a redriven copy has no Kafka offset, and lies just before that one
 	}
-	if at += uint64(e.Index); last > at || e.Tombstone && at < p.tombstonesBelow {
+	if at += uint64(e.Index); last > at {
 		return false
+	}
+	if e.Tombstone && at < p.tombstonesBelow {
+		return p.Moved.has(e.Key)
 	}
 	p.keptTombstones = p.keptTombstones || e.Tombstone
 	return true
