@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -116,6 +117,7 @@ func (h leaderHistory) add(subject, leader string) {
 func (h leaderHistory) observe(ctx context.Context, witness, faulty *machine) {
 	began, w := time.Now(), witness.w
 	shardings := w.shardings
+	unannounced := w.sequel == "slowstop" && !w.lowestLevel().Has(feature.PlannedMoves) // the others cannot know that it is stopping
 	for admin := w.via(witness).Admin(); ctx.Err() == nil; sleep(ctx, 500*time.Millisecond) {
 		if w.shardings != shardings {
 			shardings = w.shardings
@@ -123,7 +125,7 @@ func (h leaderHistory) observe(ctx context.Context, witness, faulty *machine) {
 		}
 		for _, r := range rangesOf(witness.catalog()) {
 			subject, leader := fmt.Sprint("range ", r.ID), witness.nameOf(r.Owner.Store)
-			if leader == faulty.name && time.Since(began) < detectionTime {
+			if leader == faulty.name && (time.Since(began) < detectionTime || unannounced) {
 				delete(h, subject)
 			}
 			h.add(subject, leader)
