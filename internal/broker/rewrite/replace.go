@@ -18,7 +18,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// writeBytes is how much of a replacement is collected before it is written.
+// writeBytes is how much of a replacement is collected before it is sent to the disk. More would delay the syncs of producers.
 const writeBytes = 256 << 10
 
 // lostTailError means that an input other than the last ends with lost records. The catalog can record those only at the end of a segment.
@@ -112,7 +112,7 @@ func (t *turn) write(ctx context.Context, r *catalog.Range, out *rewriteplan.Out
 	for i := range inputs {
 		end, err := t.scan(ctx, r, &inputs[i], func(h *batch.Header, b []byte) (stop bool, err error) {
 			if err = out.Add(h, b); err == nil && out.Bytes() >= written+writeBytes {
-				written, err = out.Bytes(), repair.AppendAll(seg, out.Take())
+				written, err = out.Bytes(), errors.Join(repair.AppendAll(seg, out.Take()), seg.Writeback())
 			}
 			return false, err
 		})

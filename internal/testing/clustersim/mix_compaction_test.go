@@ -5,6 +5,7 @@ package clustersim
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -37,7 +38,11 @@ func (m *mix) scanCompacted(ctx context.Context, s source) error {
 	}
 	c.view.checkScan(nil, s.acked)
 	for n := range c.view.seen {
-		if m.writes[n].tombstone && m.has("short-tombstones") {
+		// A delete stays while its key has a value from before its partition was added, and until the next deletes expire.
+		moved := slices.ContainsFunc(m.byKey[m.writes[n].key], func(old int) bool {
+			return !m.writes[old].tombstone && m.spansGrowth(old, n) && m.places[old].partition < m.places[n].partition
+		})
+		if m.writes[n].tombstone && m.has("short-tombstones") && !moved {
 			return fmt.Errorf("tombstone %d is still at %v", n, m.places[n])
 		}
 		for _, other := range m.byKey[m.writes[n].key] {
