@@ -6,7 +6,7 @@ import { CODECS, confluent, java, kcat } from './clients.js';
 import { Cluster } from './cluster.js';
 import { Process, run } from './process.js';
 import { SteadyProducer } from './producer.js';
-import { assertDense, content, grouped, records } from './records.js';
+import { content, grouped, records } from './records.js';
 
 const TOPIC = 'orders';
 const PARTITIONS = 3;
@@ -59,9 +59,9 @@ test('a topic and a group move from Apache Kafka', async (t) => {
 	const processed = (await java.consume(source, TOPIC, 'billing', 5555)).filter((line) => isCommitted.has(content(line)));
 	const [topic, group] = await cluster.json([...command, '--groups', 'billing', '--to', cluster.brokers.split(',')[0]]);
 
-	await t.test('the copy has each committed record once, in its partition and order', async () => {
+	await t.test('the copy has each committed record once, at its partition and offset', async () => {
 		const copy = await kcat.read(cluster.brokers, TOPIC);
-		assertDense(copy, Array(PARTITIONS).fill(0));
+		for (const line of copy) assert.ok(line.endsWith(`quire-kafka-origin=${line.split('|', 2).join(':')}`), line);
 		assert.deepEqual(grouped(copy.map(original)), grouped(await kcat.read(source, TOPIC)));
 		assert.deepEqual(copy.map(original).map(content).sort(), committed.sort());
 		assert.deepEqual([topic.total, topic.remaining], [committed.length, 0]);

@@ -50,6 +50,9 @@ func (e *Eraser) EraseKeys(ctx context.Context, q *quirev1.EraseKeysRequest) (*q
 		}
 		t.Refresh()
 		info = t.Info()
+		if _, err := t.RefreshEverywhere(ctx); err != nil { // so that later redrives append no copies
+			return nil, status.New(status.Unknown, "the erasure may have started: %w", err)
+		}
 	}
 	i := slices.IndexFunc(info.Erasures, requested)
 	if i < 0 {

@@ -46,7 +46,7 @@ func (t *Topic) SealKeys(ctx context.Context, keys [][]byte) error {
 		info := t.Info()
 		sealed, err := t.sealBelow(ctx, slices.DeleteFunc(plan.Floors, func(f catalog.RangeFloor) bool {
 			cr, ok := info.Range(f.Range)
-			if !ok || cr.Sealed() || f.UserBefore <= cr.Open.UserBefore {
+			if !ok || cr.Sealed() { // a segment without user records can still have the copies of a redrive
 				return true
 			}
 			return !info.Partitioned() && !slices.ContainsFunc(positions, cr.KeyRange.Contains) // a Kafka producer can choose any partition

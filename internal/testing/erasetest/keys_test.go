@@ -328,3 +328,20 @@ func TestSlowDryRunContinuesInSeveralRequests(t *testing.T) {
 		}
 	})
 }
+
+func TestErasureCoversSegmentThatHasOnlyRedrivenCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.create("orders", client.TopicLog)
+		c.produceSealed("orders", "secret-redriven")
+		q := c.Queue("orders", "q")
+		must(t, q.Reject(t.Context(), c.claim("orders")))
+		dead, err := client.Collect(q.DeadLetters(t.Context()))
+		must(t, err)
+		_, err = q.Redrive(t.Context(), dead[0].ID)
+		must(t, err)
+		c.erasePerson("orders")
+		c.awaitErasures("orders", 30*time.Second)
+		c.expectGone(c.nodes, "secret-")
+	})
+}

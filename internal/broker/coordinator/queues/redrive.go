@@ -53,10 +53,7 @@ func (rd *redriver) redrive(ctx context.Context, letters []*storedLetter, allRea
 		return nil, status.New(status.WrongTopicType, "cannot redrive to all readers of topic %q, because that would overwrite a newer "+
 			"value or add a delta twice: redrive to this queue alone", q.topic)
 	}
-	letters, erased, err := rd.splitErased(ctx, letters)
-	if err != nil {
-		return nil, err
-	}
+	letters, erased := rd.splitErased(letters)
 	appended, err := rd.findRedriven(ctx, letters)
 	if err != nil {
 		return nil, err
@@ -84,13 +81,10 @@ func (rd *redriver) redrive(ctx context.Context, letters []*storedLetter, allRea
 	return append(erased, delivered...), rd.requeue(ctx, own)
 }
 
-// splitErased separates the dead letters that an unfinished erasure covers. It would not cover their new copies in the log.
-func (rd *redriver) splitErased(ctx context.Context, letters []*storedLetter) (kept, erased []*storedLetter, _ error) {
-	q := rd.q
-	if err := q.b.SyncCatalog(ctx); err != nil {
-		return nil, nil, err
-	}
-	keys := q.svc.erasedKeysOf(q.key)
+// splitErased separates the dead letters that an unfinished erasure covers. It would not cover their new copies in the log. The request
+// for an erasure brings the catalogs of the nodes up to date before it returns.
+func (rd *redriver) splitErased(letters []*storedLetter) (kept, erased []*storedLetter) {
+	keys := rd.q.svc.erasedKeysOf(rd.q.key)
 	for _, l := range letters {
 		if keys.has(placeOf(l.key), l.letter.Record.Key) {
 			erased = append(erased, l)
@@ -98,7 +92,7 @@ func (rd *redriver) splitErased(ctx context.Context, letters []*storedLetter) (k
 			kept = append(kept, l)
 		}
 	}
-	return kept, erased, nil
+	return kept, erased
 }
 
 // appendAgain appends the records of dead letters to the topic, in a batch of the given kind. It skips those whose
