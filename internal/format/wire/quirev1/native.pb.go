@@ -3572,6 +3572,8 @@ type BackupCatalogResponse struct {
 	OpenEnds  []uint64 `protobuf:"varint,7,rep,packed,name=open_ends,json=openEnds,proto3" json:"open_ends,omitempty"`
 	// The 16-byte IDs of the topics that the cut does not cover, because a leader is unreachable.
 	UnavailableTopics [][]byte `protobuf:"bytes,8,rep,name=unavailable_topics,json=unavailableTopics,proto3" json:"unavailable_topics,omitempty"`
+	// The cluster is read-only, and no node can acknowledge a write that the cut lacks.
+	Final bool `protobuf:"varint,9,opt,name=final,proto3" json:"final,omitempty"`
 	// The response to pause_transactions_ms: the number of transactions that are still being applied,
 	// and a value that is never empty and changes whenever a transaction may have started.
 	UnfinishedTransactions uint64 `protobuf:"varint,14,opt,name=unfinished_transactions,json=unfinishedTransactions,proto3" json:"unfinished_transactions,omitempty"`
@@ -3664,6 +3666,13 @@ func (x *BackupCatalogResponse) GetUnavailableTopics() [][]byte {
 		return x.UnavailableTopics
 	}
 	return nil
+}
+
+func (x *BackupCatalogResponse) GetFinal() bool {
+	if x != nil {
+		return x.Final
+	}
+	return false
 }
 
 func (x *BackupCatalogResponse) GetUnfinishedTransactions() uint64 {
@@ -9644,7 +9653,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
 	"takes_cuts\x18\a \x01(\bR\ttakesCuts\x127\n" +
 	"\x15pause_transactions_ms\x18\x0e \x01(\rH\x00R\x13pauseTransactionsMs\x88\x01\x01B\x18\n" +
-	"\x16_pause_transactions_ms\"\xe5\x02\n" +
+	"\x16_pause_transactions_ms\"\xfb\x02\n" +
 	"\x15BackupCatalogResponse\x12\x16\n" +
 	"\x06chunks\x18\x01 \x03(\fR\x06chunks\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\tR\x04more\x12\x14\n" +
@@ -9655,7 +9664,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
 	"open_files\x18\x06 \x03(\x04R\topenFiles\x12\x1b\n" +
 	"\topen_ends\x18\a \x03(\x04R\bopenEnds\x12-\n" +
-	"\x12unavailable_topics\x18\b \x03(\fR\x11unavailableTopics\x127\n" +
+	"\x12unavailable_topics\x18\b \x03(\fR\x11unavailableTopics\x12\x14\n" +
+	"\x05final\x18\t \x01(\bR\x05final\x127\n" +
 	"\x17unfinished_transactions\x18\x0e \x01(\x04R\x16unfinishedTransactions\x121\n" +
 	"\x14transaction_activity\x18\x0f \x01(\fR\x13transactionActivity\"\xc2\x01\n" +
 	"\x14BackupRecordsRequest\x12\x14\n" +

@@ -2833,6 +2833,16 @@ func (m *BackupCatalogResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 		i--
 		dAtA[i] = 0x70
 	}
+	if m.Final {
+		i--
+		if m.Final {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
+	}
 	if len(m.UnavailableTopics) > 0 {
 		for iNdEx := len(m.UnavailableTopics) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.UnavailableTopics[iNdEx])
@@ -9016,6 +9026,9 @@ func (m *BackupCatalogResponse) SizeVT() (n int) {
 			l = len(b)
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.Final {
+		n += 2
 	}
 	if m.UnfinishedTransactions != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.UnfinishedTransactions))
@@ -18585,6 +18598,26 @@ func (m *BackupCatalogResponse) UnmarshalVT(dAtA []byte) error {
 			m.UnavailableTopics = append(m.UnavailableTopics, make([]byte, postIndex-iNdEx))
 			copy(m.UnavailableTopics[len(m.UnavailableTopics)-1], dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Final", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Final = bool(v != 0)
 		case 14:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field UnfinishedTransactions", wireType)
