@@ -144,6 +144,9 @@ func (r *restoreJob) restore(ctx context.Context) (Restored, error) {
 		to.Clock = time.Now
 	}
 	now := ident.TimestampOf(to.Clock())
+	if r.mirror != nil {
+		state.DeferSettings()
+	}
 	expiry := now
 	if r.takeover.KeepRetention {
 		expiry = 0
@@ -311,6 +314,9 @@ func (r *restoreJob) markInherited(ctx context.Context, heir ident.Incarnation) 
 func (r *restoreJob) writeCatalog(store *storage.Store, heir ident.Incarnation) error {
 	owner := catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	state := r.state.MovedWith(owner, func(id ident.SegmentID) bool { return r.inBucket[id] })
+	if r.mirror != nil {
+		state.AwaitNodes()
+	}
 	if len(r.inBucket) > 0 {
 		// The location may differ from the manifest's, if the bucket is a replica of the original's.
 		record := catalog.Bucket{Location: r.to.shared, Owner: heir, Token: ident.NewIncarnation()}

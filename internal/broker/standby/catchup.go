@@ -68,9 +68,13 @@ func (f *Follower) copyManifest(ctx context.Context, from *listing, name string)
 	}
 	f.reported = time.Time{}
 	err = f.mirror.Advance(ctx, from.Repository, &a, state)
-	if f.noteManifest(); archive.IsMissing(err) {
+	switch f.noteManifest(); {
+	case archive.IsMissing(err):
 		return status.New(status.Unavailable, "data of manifest %s was pruned or has not arrived yet: %v", name, cause(err))
-	} else if err != nil {
+	case status.CodeOf(err) == status.ConditionFailed && stored != nil && a.Began.Before(stored.Began): // from a deposed writer
+		f.unusable[name] = status.New(status.Unavailable, "manifest %s is of an earlier moment than the standby's", name)
+		return f.unusable[name]
+	case err != nil:
 		return err
 	}
 	if f.current == "" && (a.Coverage() != archive.FullAccess && a.Access != nil || a.Access.KeyID() != "" && f.cfg.Key == nil) {

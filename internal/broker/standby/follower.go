@@ -137,7 +137,7 @@ func (f *Follower) prepare() error {
 func (f *Follower) rememberSource() {
 	s, c := &f.state, &f.cfg
 	s.Source, s.Settings = c.Source.String(), c.Source.Settings
-	s.ShareBucket, s.Partial, s.HasKey = c.ShareBucket, c.Partial, c.Key != nil
+	s.ShareBucket, s.Partial = c.ShareBucket, c.Partial
 }
 
 func (f *Follower) share() {

@@ -31,7 +31,7 @@ type PromoteOptions struct {
 	AcceptLoss bool
 	// Drill writes nothing to the source. It needs no AcceptLoss, because the primary continues.
 	Drill bool
-	// WithoutKey promotes without the backup key that the follower had.
+	// WithoutKey promotes without the backup key, although the manifest has encrypted secrets.
 	WithoutKey bool
 }
 
@@ -145,12 +145,14 @@ func (p *promotion) lastRound(ctx context.Context) error {
 	if err == nil {
 		err = p.checkSameOwner(ctx, from)
 	}
-	switch {
+	switch stored, _ := p.mirror.Stored(); {
 	case errors.Is(err, context.Canceled):
 		p.timeout = retryTimeout
 		return errSilent
 	case err == nil && !p.state.Final:
 		return errNotFinal
+	case err == nil && (stored.Partial() || len(stored.Without) > 0):
+		return errors.New("the newest manifest does not have all topics")
 	}
 	return err
 }
@@ -174,7 +176,7 @@ func (p *promotion) checkRestorable() error {
 	switch {
 	case a == nil:
 		return status.New(status.DataCorrupt, "%s has lost its manifest: follow into an empty directory", p.cfg.Dir)
-	case p.state.HasKey && p.cfg.Key == nil && a.Access.KeyID() != "" && !p.WithoutKey:
+	case p.cfg.Key == nil && a.Access.KeyID() != "" && !p.WithoutKey:
 		return status.New(status.InvalidArgument,
 			"the tokens and the certificate authority need backup key %s: add --key-file FILE, or give them up with --without-key", a.Access.KeyID())
 	}

@@ -45,7 +45,6 @@ type Status struct {
 	// These record the follower's options.
 	ShareBucket bool `json:"share_bucket,omitempty"`
 	Partial     bool `json:"partial,omitempty"`
-	HasKey      bool `json:"has_key,omitempty"`
 
 	// Manifest names the stored manifest. It is empty until the first copy is complete.
 	Manifest string `json:"manifest,omitempty"`

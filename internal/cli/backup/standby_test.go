@@ -195,6 +195,21 @@ func TestStandbyDownloadsOnlyNewBytes(t *testing.T) {
 	})
 }
 
+func TestStandbyOfIdlePrimaryHasNoLag(t *testing.T) {
+	withSites(t, func(t *testing.T, c *cluster, _ *faultbucket.Bucket, s *site) {
+		f := s.follow()
+		lagLater := func() float64 {
+			<-time.After(10 * time.Minute)
+			must(t, f.Round(t.Context()))
+			return standbyMetric(t, f, "lag_seconds")
+		}
+		idle := lagLater()
+		if c.close(); idle > 61 || lagLater() < 600 {
+			t.Errorf("the lag is %v s beside an idle primary, and %v s beside a dead one", idle, lagLater())
+		}
+	})
+}
+
 func TestStandbyIsPromotableAfterCrashInRound(t *testing.T) {
 	withSites(t, func(t *testing.T, c *cluster, _ *faultbucket.Bucket, s *site) {
 		c.publish(6)
@@ -521,4 +536,40 @@ func TestStandbyFailsBackInSameBucket(t *testing.T) {
 			back.wantRecords(23)
 		})
 	}
+}
+
+func TestStandbySkipsLateManifestOfEarlierMoment(t *testing.T) {
+	withSites(t, func(t *testing.T, c *cluster, bucket *faultbucket.Bucket, s *site) {
+		earlier := bucket.Bytes(slices.Max(bucket.Keys("recovery/")))
+		c.publish(1)
+		c.close()
+		must(t, s.round())
+		bucket.Set(repeatManifest(bucket, `"cut":true`), earlier)
+		wantFailure(t, s.round(), status.Unavailable, "earlier moment")
+		s.wantRecords(6)
+	})
+}
+
+func TestStandbyOfSomeTopicsIsNotLossless(t *testing.T) {
+	withSites(t, func(t *testing.T, c *cluster, bucket *faultbucket.Bucket, s *site) {
+		c.close()
+		repeatManifest(bucket, `"final":true,"without":["audit"]`)
+		_, err := s.promote(standby.PromoteOptions{})
+		wantFailure(t, err, status.ConditionFailed, "all topics")
+	})
+}
+
+func TestStandbyPromotionSuspendsRetentionOnlyIfOld(t *testing.T) {
+	withSites(t, func(t *testing.T, c *cluster, _ *faultbucket.Bucket, s *site) {
+		c.alterOrders(client.TopicSettings{"retention-age": "10m"})
+		c.publish(0)
+		c.close()
+		for suspended, wait := range []time.Duration{20 * time.Minute, time.Hour} {
+			<-time.After(wait)
+			done, err := s.crashed().promote(standby.PromoteOptions{Drill: true})
+			if must(t, err); len(done.Restored.Later) != suspended {
+				t.Errorf("after another %v, the promotion suspended %v", wait, done.Restored.Later)
+			}
+		}
+	})
 }
