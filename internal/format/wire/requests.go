@@ -244,7 +244,7 @@ var requests = index(
 	}).refinedBy(refineSettle),
 	row[quirev1.DescribeQueueRequest, quirev1.DescribeQueueResponse](TypeDescribeQueueRequest, Traits{Class: Interruptible, Retry: RetryAlways}),
 	row[quirev1.AlterQueueRequest, quirev1.AlterQueueResponse](TypeAlterQueueRequest, Traits{
-		Class: Interruptible, Retry: RetryAlways, Mutates: true, Creates: true,
+		Class: Direct, Payload: true, Retry: RetryAlways, Mutates: true, Creates: true,
 	}).refinedBy(refineAlterQueue),
 	row[quirev1.ResetQueueRequest, quirev1.ResetQueueResponse](TypeResetQueueRequest, Traits{
 		Class: Interruptible, Feature: feature.ReaderControl, Retry: RetryAlways, Mutates: true, Creates: true, Shards: AllShards,
