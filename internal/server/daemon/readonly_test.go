@@ -52,7 +52,7 @@ func TestClientsRetryWhileClusterIsReadOnly(t *testing.T) {
 	}
 	for route, want := range map[string]int{
 		"GET /readyz": 503, "GET /readyz?in-sync=node": 200, "GET /v1/topics/t/records": 200,
-		"POST /v1/topics/t/records": 503, "POST /v1/topics/t/queues/q/claim": 503, "DELETE /v1/topics/t": 503,
+		"POST /v1/topics/t/records": 503, "POST /v1/topics/t/queues/q/claim": 503, "DELETE /v1/topics/t?confirm=t": 503,
 	} {
 		method, path, _ := strings.Cut(route, " ")
 		req, _ := http.NewRequestWithContext(ctx, method, "http://"+d.http+path, strings.NewReader("{}"))
