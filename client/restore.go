@@ -70,8 +70,8 @@ func (a *Admin) RestoreJobs(ctx context.Context, topic, queue string, jobs []byt
 	return err
 }
 
-// RestorePosition locates a record in the broker's own terms. It is intended for `quire backup`; applications use [Reader.Cursor].
-type RestorePosition struct {
+// RestoreMark locates a record in the broker's own terms. It is intended for `quire backup`; applications use [Reader.Cursor].
+type RestoreMark struct {
 	// Cursor precedes the record, and Entry is the index of its entry that reads the record.
 	Cursor string
 	Entry  int
@@ -79,11 +79,11 @@ type RestorePosition struct {
 	Epoch, Offset, Hidden, HiddenAfter uint64
 }
 
-// RestorePosition returns the position of the record most recently yielded. Call it inside the iteration loop.
-func (r *Reader) RestorePosition() RestorePosition {
+// RestoreMark returns the position of the record most recently yielded. Call it inside the iteration loop.
+func (r *Reader) RestoreMark() RestoreMark {
 	if r.d == nil || !r.walker.begun {
-		return RestorePosition{}
+		return RestoreMark{}
 	}
 	h, at := r.walker.reader.Header(), r.walker.reader.Record().Offset
-	return RestorePosition{r.d.begin(), r.walker.slices[0].entry, uint64(h.Epoch), uint64(at), h.Hidden(at), h.Hidden(at + 1)}
+	return RestoreMark{r.d.begin(), r.walker.slices[0].entry, uint64(h.Epoch), uint64(at), h.Hidden(at), h.Hidden(at + 1)}
 }

@@ -55,7 +55,7 @@ func readLog(ctx context.Context, c *client.Client, topic string, keyRangeOf fun
 			if _, gap := errors.AsType[*client.GapError](err); gap {
 				continue
 			}
-			at := reader.RestorePosition()
+			at := reader.RestoreMark()
 			if err == nil && at.Cursor != token {
 				token = at.Cursor
 				cursor, err = cursors.Decode(token)
