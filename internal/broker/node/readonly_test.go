@@ -135,11 +135,11 @@ func TestFinalManifestHasExactlyAcknowledgedWrites(t *testing.T) {
 							return
 						}
 						acked[i] = append(acked[i], fmt.Sprint(i, n))
-						time.Sleep(10 * time.Millisecond)
+						<-time.After(10 * time.Millisecond)
 					}
 				})
 			}
-			time.Sleep(100 * time.Millisecond)
+			<-time.After(100 * time.Millisecond)
 			s.stopWrites()
 			writers.Wait()
 			same(t, slices.Sorted(slices.Values(s.recovered())), slices.Sorted(slices.Values(append(slices.Concat(acked...), "a"))))
@@ -182,7 +182,7 @@ func TestPendingAppendDelaysFinalCut(t *testing.T) {
 func TestLeaderThatMissedFlagAcknowledgesNothing(t *testing.T) {
 	inPrimarySite(t, 3, nil, func(t *testing.T, s *primarySite) {
 		s.must(s.nodes[0].Vnodes.GrowVnodes(t.Context(), 4))
-		time.Sleep(3 * time.Second)
+		<-time.After(3 * time.Second)
 		stale := s.nodes[2]
 		s.partition(stale)
 		s.stopWrites()
@@ -215,7 +215,7 @@ func TestEarlyAcknowledgementsNeedEveryNodeForFinalCut(t *testing.T) {
 	inPrimarySite(t, 3, map[string]string{"ack": "primary"}, func(t *testing.T, s *primarySite) {
 		s.partition(s.nodes[2])
 		s.must(s.set(true, false))
-		time.Sleep(15 * time.Second)
+		<-time.After(15 * time.Second)
 		if state := s.state(); state.Final || s.newest().Final || !strings.Contains(state.WaitingFor, "node n2") {
 			t.Errorf("got %v, want a wait for n2", state)
 		}
@@ -228,7 +228,7 @@ func TestIdlePrimaryPulsesAndStopsAtMarker(t *testing.T) {
 	inPrimarySite(t, 1, nil, func(t *testing.T, s *primarySite) {
 		b := s.nodes[0].Broker
 		expectPulse := func() {
-			time.Sleep(5 * manifestInterval)
+			<-time.After(5 * manifestInterval)
 			if p, _, err := archive.ReadPulse(t.Context(), s.bucket, s.owner()); p.Manifest != s.newest().Name || time.Since(p.RecoveryPoint) > manifestInterval {
 				t.Errorf("got the pulse %+v and %v, want a fresh one for %s", p, err, s.newest().Name)
 			}
@@ -312,7 +312,7 @@ func TestRetentionPausesWhileReadOnly(t *testing.T) {
 		}
 		s.stopWrites()
 		manifests := s.bucket.Keys("recovery/")
-		time.Sleep(2 * time.Minute)
+		<-time.After(2 * time.Minute)
 		same(t, read(), []string{"a"})
 		same(t, s.bucket.Keys("recovery/"), manifests)
 		s.must(s.set(false, false))
@@ -324,7 +324,7 @@ func TestObjectsStayWhileReadOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTieredBroker(t, nil)
 		b.write(3)
-		time.Sleep(tierSettle)
+		<-time.After(tierSettle)
 		objects := b.storedKeys()
 		if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
@@ -333,7 +333,7 @@ func TestObjectsStayWhileReadOnly(t *testing.T) {
 			if _, err := b.Switch.ReadOnly(t.Context(), &quirev1.ReadOnlyRequest{ReadOnly: &on}); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(tierGrace + 2*tierSettle)
+			<-time.After(tierGrace + 2*tierSettle)
 			if left := b.storedKeys(); slices.Equal(left, objects) != on {
 				t.Errorf("with read-only=%t, %d of %d objects are left", on, len(left), len(objects))
 			}
@@ -345,9 +345,9 @@ func TestReadOnlyNeedsUpgradedNodes(t *testing.T) {
 	inPrimarySite(t, 1, nil, func(t *testing.T, s *primarySite) {
 		s.nodes = append(s.nodes, &member{fs: faultfs.New(faultfs.Config{}), level: feature.Floor})
 		s.start(1)
-		time.Sleep(manifestInterval)
+		<-time.After(manifestInterval)
 		s.bucket.Remove(s.owner().String() + "/pulse")
-		time.Sleep(5 * manifestInterval)
+		<-time.After(5 * manifestInterval)
 		_, pulsed, _ := archive.ReadPulse(t.Context(), s.bucket, s.owner())
 		if err := s.set(true, false); status.CodeOf(err) != status.NotSupported || pulsed {
 			t.Errorf("got %v and pulsed=%t, want not_supported and no pulse", err, pulsed)
@@ -372,7 +372,7 @@ func TestPromotedClusterWaitsForNodesAndRestoresSettings(t *testing.T) {
 			c.Cluster.Join = []string{s.nodes[0].peer, s.nodes[1].peer, s.nodes[2].peer}
 		}}
 		expect := func(ready bool, replicas uint8) {
-			time.Sleep(2 * time.Second)
+			<-time.After(2 * time.Second)
 			topic, err := first.Topics.Lookup("wide")
 			s.must(err)
 			if err, got := first.CheckActive(), topic.Info().Settings.Replicas; (err == nil) != ready || got != replicas {
