@@ -573,3 +573,25 @@ func TestStandbyPromotionSuspendsRetentionOnlyIfOld(t *testing.T) {
 		}
 	})
 }
+
+func TestStandbySwitchoverAndFailbackLoseNothing(t *testing.T) {
+	withSites(t, func(t *testing.T, c *cluster, bucket *faultbucket.Bucket, s *site) {
+		for range 3 {
+			c.produce(2)
+			_, err := c.Admin().SetReadOnly(t.Context(), true)
+			must(t, err)
+			<-time.After(10 * time.Second)
+			_, err = s.promote(standby.PromoteOptions{})
+			must(t, err)
+			if _, err := c.Admin().SetReadOnly(t.Context(), false); err == nil {
+				t.Fatal("the old primary became writable again")
+			}
+			next := openInMemory(t, s.disk, bucket)
+			next.n = c.n
+			next.checkOrders("orders", client.FromStart(), 0, c.n)
+			next.publish(1)
+			c, s = next, newSite(t, bucket)
+			must(t, s.round())
+		}
+	})
+}
