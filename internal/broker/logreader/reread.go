@@ -82,12 +82,13 @@ func (s *Segments) RecordsAt(ctx context.Context, places []keyindex.Place, f fun
 		}
 		// Reading and verifying a batch costs far more than decoding one of its records, so take all the records
 		// that follow in the same batch. Otherwise redelivering a claim can take longer than its lease.
-		for err = resetTo(&r, list, places[i]); err == nil; i++ {
+		err = resetTo(&r, list, places[i])
+		for more := err == nil; more; {
 			if r.SkipTo(places[i].Offset) && r.Next() {
 				f(i, r.Header(), r.Record())
 			}
-			if i+1 == len(places) || !followsInBatch(places[i+1], places[i], r.Header()) {
-				break
+			if more = i+1 < len(places) && followsInBatch(places[i+1], places[i], r.Header()); more {
+				i++
 			}
 		}
 		list.Release()
