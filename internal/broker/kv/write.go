@@ -6,7 +6,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 )
@@ -116,11 +115,7 @@ func (k *Store) advance(b *WriteBatch, wake []*writeQueue) []*writeQueue {
 			q = &queues.claimants
 		}
 		if slices.Contains(b.timedOut, q) {
-			err := catalog.ErrReadOnly
-			if !k.manager.ReadOnly() {
-				err = k.manager.ExplainNoLeader(leader.ErrNoLeader)
-			}
-			b.fail(len(ops), err)
+			b.fail(len(ops), k.manager.ExplainNoLeader(leader.ErrNoLeader))
 			continue
 		}
 		if q != b.queue {

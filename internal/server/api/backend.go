@@ -38,7 +38,6 @@ type Backend struct {
 	// Backups returns the backend for one session, which keeps state between the requests of a backup.
 	Backups      func() BackupBackend
 	Bucket       BucketBackend
-	Site         SiteBackend
 	RedisStreams redisstreams.Broker
 }
 

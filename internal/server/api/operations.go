@@ -83,7 +83,6 @@ var Operations = []*Operation{
 		},
 	}),
 	checkBucket, deleteOrphans, AdoptBucket,
-	describeReadOnly, startReadOnly, endReadOnly, forceEndReadOnly,
 }
 
 // The operations on topics.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -68,10 +67,6 @@ func (c *errorCodes) of(err error) *kerr.Error {
 		return kerr.InvalidProducerEpoch
 	}
 	switch {
-	case errors.Is(err, api.ErrKafkaEpochFenced):
-		return kerr.FencedLeaderEpoch
-	case errors.Is(err, api.ErrKafkaEpochUnknown):
-		return kerr.UnknownLeaderEpoch
 	case isTransient(err):
 		return c.transient
 	case code == status.Quota, code == status.LimitReached, code == status.NotSupported, code == status.TooFewZones:
@@ -104,7 +99,7 @@ func (k *call) errorCode(err error) int16 {
 	code := cmp.Or(k.row.codes, topicCodes).of(err)
 	k.srv.metrics.errors.WithLabelValues(k.row.key.Name(), code.Message).Inc()
 	switch code {
-	case kerr.UnknownServerError, kerr.PolicyViolation, kerr.InvalidTopicException, kerr.InvalidRecord, kerr.MessageTooLarge, kerr.UnknownLeaderEpoch,
+	case kerr.UnknownServerError, kerr.PolicyViolation, kerr.InvalidTopicException, kerr.InvalidRecord, kerr.MessageTooLarge,
 		kerr.UnsupportedVersion, kerr.UnsupportedForMessageFormat, kerr.SaslAuthenticationFailed, kerr.TransactionalIDAuthorizationFailed:
 		k.srv.warn("rejected a kafka request", "request", k.row.key.Name(), "client", k.clientAddress(), "error", err)
 	}
