@@ -19,6 +19,8 @@ type BackupCut struct {
 	Ends map[uint64]uint64
 	// Unavailable lists the IDs of the topics that the cut does not cover. Only the first page has it.
 	Unavailable [][]byte
+	// Final is set if the cluster is read-only, and the cut has all acknowledged writes.
+	Final bool
 }
 
 // BackupCut takes a consistent cut and returns its first page, if previous is nil. Otherwise it returns the page that
@@ -38,7 +40,7 @@ func (a *Admin) BackupCut(ctx context.Context, previous *BackupCut) (BackupCut, 
 	}
 	page := BackupCut{
 		BackupCatalog: BackupCatalog{resp.Chunks, resp.More, resp.Store}, ID: resp.CutId, Age: time.Duration(resp.CutAgeUs) * time.Microsecond,
-		Ends: make(map[uint64]uint64, len(resp.OpenFiles)), Unavailable: resp.UnavailableTopics,
+		Ends: make(map[uint64]uint64, len(resp.OpenFiles)), Unavailable: resp.UnavailableTopics, Final: resp.Final,
 	}
 	for i, file := range resp.OpenFiles {
 		page.Ends[file] = resp.OpenEnds[i]

@@ -57,3 +57,33 @@ func (a *Admin) restoreBatch(ctx context.Context, topic string, partition int, b
 	_, err := a.c.do(ctx, call)
 	return err
 }
+
+// RestoreJobs adds jobs and dead letters to a paused queue, given an encoded quire.v1.RestoredJobs. It is intended for `quire backup`,
+// and needs feature level 10 and the permissions to manage and to write the topic.
+func (a *Admin) RestoreJobs(ctx context.Context, topic, queue string, jobs []byte) error {
+	req := &quirev1.AlterQueueRequest{Topic: topic, Queue: queue, RestoredJobs: jobs}
+	call := newCall(req, &quirev1.AlterQueueResponse{}, "restoring jobs to queue "+queue+" of "+topic)
+	if req.SizeVT() > maxMessage {
+		req.RestoredJobs, call.payload = nil, jobs
+	}
+	_, err := a.c.do(ctx, call)
+	return err
+}
+
+// RestoreMark locates a record in the broker's own terms. It is intended for `quire backup`; applications use [Reader.Cursor].
+type RestoreMark struct {
+	// Cursor precedes the record, and Entry is the index of its entry that reads the record.
+	Cursor string
+	Entry  int
+	// Hidden is the number of internal records before Offset, and HiddenAfter the number up to and including it.
+	Epoch, Offset, Hidden, HiddenAfter uint64
+}
+
+// RestoreMark returns the position of the record most recently yielded. Call it inside the iteration loop.
+func (r *Reader) RestoreMark() RestoreMark {
+	if r.d == nil || !r.walker.begun {
+		return RestoreMark{}
+	}
+	h, at := r.walker.reader.Header(), r.walker.reader.Record().Offset
+	return RestoreMark{r.d.begin(), r.walker.slices[0].entry, uint64(h.Epoch), uint64(at), h.Hidden(at), h.Hidden(at + 1)}
+}

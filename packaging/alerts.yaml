@@ -151,6 +151,21 @@ groups:
         annotations:
           summary: "The last complete recovery manifest of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirerecoverypointisold
+      # A standby has its own scrape job, named quire-standby.
+      - alert: QuireStandbyIsDown
+        expr: up{job="quire-standby"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The follower of the standby site is not responding"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirestandbyisdown
+      - alert: QuireStandbyFallsBehind
+        expr: quire_standby_lag_seconds > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.instance }} is {{ $value | humanizeDuration }} behind its primary"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirestandbyfallsbehind
       - alert: QuireTenantNearsQuota
         expr: max by (job, tenant) (quire_tenant_storage_bytes / quire_tenant_storage_quota_bytes) > 0.9
         for: 5m

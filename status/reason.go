@@ -24,6 +24,7 @@ const (
 	ReasonJobDone                Reason = "job_done"
 	ReasonJobDead                Reason = "job_dead"
 	ReasonJobCommitting          Reason = "job_committing"
+	ReasonReadOnly               Reason = "read_only"
 )
 
 // ReasonRow describes a reason.
@@ -55,6 +56,7 @@ var reasons = []ReasonRow{
 	{ReasonJobDone, ConditionFailed, "the job to cancel or run is already done"},
 	{ReasonJobDead, ConditionFailed, "the job to cancel or run is a dead letter"},
 	{ReasonJobCommitting, Unavailable, "the transaction of the job to cancel has no outcome yet"},
+	{ReasonReadOnly, Unavailable, "the cluster is read-only, for a switchover or because its standby was promoted"},
 }
 
 // Code returns the code of errors with this reason, or [Internal] if the reason is unknown.

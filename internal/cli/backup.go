@@ -329,7 +329,8 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			"every credential URL, pin and CA file must be replaced.\n\n" +
 			"Without --data, restore into the running cluster at --addr: either the topic given with\n" +
 			"--topic, or every topic that the cluster does not have. The records are appended to new\n" +
-			"topics, so old cursors and the progress of groups and queues do not carry over. The\n" +
+			"topics, so old cursors and job IDs do not carry over. Queues and groups get their\n" +
+			"settings and positions back, and any difference is printed on standard error. The\n" +
 			"cluster keeps its own tenants and identities.",
 		Example: "  quire backup restore /backup/quire --data ./quire-data --key-file backup.key\n" +
 			"  quire backup restore /backup/quire --topic orders --as orders-old\n" +
@@ -367,7 +368,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		"restore the backup with this `NAME`, as shown by quire backup list (default: the newest)")
 	flags.StringVar(&rate, "rate", rate, "maximum bytes per second to write to the cluster; 0 means no limit")
 	flags.StringVar(&into.Scratch, "scratch", "",
-		"directory for unpacking caches and counters (default: the system's temporary directory)")
+		"directory for unpacking caches, counters and topics with queues or groups (default: the system's temporary directory)")
 	return cmd
 }
 
@@ -426,6 +427,19 @@ func (a *app) printDeferredSettings(list []archive.Setting) {
 	}
 }
 
+func (a *app) printRestoredReaders(t *backup.Copy) {
+	for _, r := range t.Readers {
+		state := ""
+		if r.Paused {
+			state = ", which is paused"
+		}
+		fmt.Fprintf(a.stderr, "topic %s: restored %s %q%s\n", t.As, r.Kind, r.Name, state)
+	}
+	for _, warning := range t.Warnings {
+		fmt.Fprintf(a.stderr, "topic %s: %s\n", t.As, warning)
+	}
+}
+
 func (a *app) backupTopics(ctx context.Context, dir *backup.Dir, into backup.TopicTarget) error {
 	c, err := a.dial(ctx)
 	if err != nil {
@@ -456,6 +470,7 @@ func (a *app) backupTopics(ctx context.Context, dir *backup.Dir, into backup.Top
 		if len(t.Shifted) > 0 {
 			fmt.Fprintf(a.stderr, "topic %s: partitions %v lack records, and the cluster is too old to skip their offsets, so the later ones have new offsets: reset their Kafka consumers\n", t.As, t.Shifted)
 		}
+		a.printRestoredReaders(&t)
 		asOf, stale := topicAsOf(&point, t.Topic)
 		if t.There {
 			asOf, stale = time.Time{}, false

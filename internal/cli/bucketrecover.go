@@ -115,10 +115,12 @@ func (a *app) restoreManifest(ctx context.Context, from *archive.Recovery, to ar
 	if err != nil {
 		return archive.Restored{}, err
 	}
-	to.Backup = point.Name
 	meter := a.newByteMeter("recover", &to.Progress)
 	done, err := from.Restore(ctx, to)
 	meter.End()
+	if err == nil && done.Name != point.Name {
+		a.warnPartial(&done.Summary, recoveryPoints.noun)
+	}
 	return done, err
 }
 

@@ -93,7 +93,7 @@ func (a *app) root() *cobra.Command {
 		a.serveCommand(), a.configCommand(), a.healthCommand(),
 		a.clusterCommand(),
 		a.consoleCommand(),
-		a.backupCommand(), a.bucketCommand(),
+		a.backupCommand(), a.bucketCommand(), a.standbyCommand(),
 		a.demoCommand(),
 		a.doctorCommand(),
 		a.benchCommand(),

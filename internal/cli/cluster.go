@@ -21,6 +21,7 @@ func (a *app) clusterCommand() *cobra.Command {
 	}
 	cmd.AddCommand(a.clusterDevCommand(), a.clusterStatusCommand(), a.clusterNodesCommand(), a.clusterClientsCommand(),
 		a.clusterDrainCommand(), a.clusterRemoveCommand(), a.clusterRebalanceCommand(), a.clusterRecoverCommand(), a.clusterVnodesCommand(),
+		a.clusterReadOnlyCommand(),
 		a.clusterEraseCommand(), a.clusterSecretCommand(), a.clusterCACommand())
 	return cmd
 }

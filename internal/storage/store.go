@@ -248,6 +248,9 @@ func (s *Store) findStoreData() (name string, is bool) {
 func (s *Store) loadIdentity() error {
 	id, err := readStoreID(s.fs, s.dir)
 	if errors.Is(err, os.ErrNotExist) {
+		if IsStandby(s.fs, s.dir) {
+			return StandbyError(s.dir)
+		}
 		if name, is := s.findStoreData(); is {
 			return corrupt(storeFile, 0, "the file is missing, but %s exists", name)
 		}

@@ -139,6 +139,21 @@ restore:
   # A Secret with the backup key under backup-key, to restore the applications' tokens too.
   keySecret: ""
 
+# A second site (docs/operate/standby.md). No broker runs while mode is set.
+standby:
+  # follow: one pod keeps the first broker's volume current. promote: a job turns that volume into a cluster's.
+  mode: ""
+  # The primary's bucket or its backups, as s3://BUCKET/PREFIX. The endpoint and the keys are those under bucket.
+  source: ""
+  # A Secret with the primary's backup key under backup-key.
+  keySecret: ""
+  # Further flags of `quire standby follow`, such as --partial.
+  followArgs: []
+  # Promote although the primary may have later writes.
+  acceptLoss: false
+  # Promote without notifying the primary.
+  drill: false
+
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

@@ -68,6 +68,9 @@ const (
 	Compaction
 	EraseKeys
 	SkippedOffsets
+	ReadOnly
+	RestoreCounts
+	RestoredReaders
 
 	count
 )
@@ -139,6 +142,9 @@ var table = [count]Row{
 	Compaction:      {10, "`compact`, `compact-within`, `compact-percent` and `tombstone-age`"},
 	EraseKeys:       {10, "`quire topic erase-key`"},
 	SkippedOffsets:  {10, "imports and restores that keep the gaps between offsets"},
+	ReadOnly:        {10, "`quire cluster read-only`, and stopping writes when a standby is promoted"},
+	RestoreCounts:   {10, "leader epochs that tell Kafka consumers of a restore"},
+	RestoredReaders: {10, "restoring a topic with its queues and groups"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

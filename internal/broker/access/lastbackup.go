@@ -14,7 +14,7 @@ const (
 	// lastBackupEntry names the catalog entry that holds the time of the last backup, in microseconds since the Unix
 	// epoch, as 8 bytes in big-endian order. It is stored with the access entries because every node has a durable copy
 	// of them that it can read without a quorum. AccessEntries hides it, so it is not itself backed up.
-	lastBackupEntry = "last-backup"
+	lastBackupEntry = catalog.LastBackupEntry
 	// recordBackupAttempts limits the attempts to store the time of the last backup. It is stored among the
 	// access control entries, so a concurrent change to any of them causes a conflict.
 	recordBackupAttempts = 10

@@ -131,7 +131,21 @@ func (b *bucketFiles) openSegment(ctx context.Context, g storedSegment, readAhea
 			r.extents = append(r.extents, extent{key: b.key(segmentDir, p.name(g.ID)), size: p.size})
 		}
 	}
+	r.extents = skipBytes(r.extents, g.skip)
 	return r, location, nil
+}
+
+// skipBytes removes the first n bytes from a list of extents, in place.
+func skipBytes(extents []extent, n uint64) []extent {
+	for ; len(extents) > 0; extents = extents[1:] {
+		e := &extents[0]
+		if n < e.size {
+			e.offset, e.size = e.offset+n, e.size-n
+			break
+		}
+		n -= e.size
+	}
+	return extents
 }
 
 // extentReader reads a list of extents in order, with up to window requests in flight.

@@ -53,6 +53,9 @@ type Config struct {
 	held     lock
 	// purge makes a complete recovery manifest replace all others.
 	purge bool
+	// after and beforeFinal are Recovery.After and Recovery.BeforeFinal.
+	after       string
+	beforeFinal func(context.Context, string) error
 }
 
 // reservedBytes is the disk space that a backup or restore leaves free.
@@ -118,6 +121,8 @@ type backupJob struct {
 	all    uint64
 	// alone is set once pruning has left only one backup.
 	alone bool
+	// final is set if all of a final cut was copied.
+	final bool
 }
 
 func (c *backupJob) run(ctx context.Context) (Created, error) {
@@ -141,7 +146,7 @@ func (c *backupJob) run(ctx context.Context) (Created, error) {
 	if err != nil {
 		return Created{}, err
 	}
-	return c.finish(ctx, base, Summary{Cut: true, Stale: c.stale, Stores: storesOf(base, store)})
+	return c.finish(ctx, base, Summary{Cut: true, Final: c.final, Stale: c.stale, Stores: storesOf(base, store)})
 }
 
 // resolveWithout returns the short names of the topics to leave out. A name that matches nothing is an error, because
@@ -217,6 +222,11 @@ func (c *backupJob) finish(ctx context.Context, base *catalog.State, a Summary) 
 	if err := c.to.check(ctx); err != nil {
 		return Created{}, err
 	}
+	if a.Final && c.cfg.beforeFinal != nil {
+		if err := c.cfg.beforeFinal(ctx, a.Name); err != nil {
+			return Created{}, err
+		}
+	}
 	if err := c.save(ctx, &a, state); err != nil {
 		return Created{}, err
 	}
@@ -237,8 +247,10 @@ func (c *backupJob) name(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	names = append(names, c.cfg.after)
+	slices.Sort(names)
 	name := c.began.UTC().Format(nameLayout)
-	if n := len(names); n > 0 && name <= names[n-1] {
+	if n := len(names); name <= names[n-1] {
 		last, err := time.Parse(nameLayout, names[n-1])
 		if err != nil {
 			return "", status.New(status.InvalidArgument, "%s does not have a valid backup name: move it out of the directory", c.files.locate(manifestDir, names[n-1]+manifestSuffix))

@@ -54,6 +54,7 @@ func (c *backupJob) copyCut(ctx context.Context) (*catalog.State, error) {
 	if err := c.keepStale(ctx, p); err != nil {
 		return nil, err
 	}
+	c.final = p.Final && len(p.failed)+len(p.outrun)+len(c.cfg.Without) == 0
 	return p.State, nil
 }
 

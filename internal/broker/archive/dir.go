@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -56,14 +57,21 @@ func (d *directory) readFile(_ context.Context, dir, name string) ([]byte, error
 	return b, err
 }
 
-// writeFile writes and syncs a temporary file, and then renames it.
 func (d *directory) writeFile(_ context.Context, dir, name string, data []byte) error {
+	return d.replace(dir, name, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
+}
+
+// replace writes and syncs a temporary file, and then renames it.
+func (d *directory) replace(dir, name string, write func(io.Writer) error) error {
 	temp := d.locate(dir, name+tempSuffix)
 	file, err := d.fs.Create(temp, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
-	if _, err = file.Write(data); err == nil {
+	if err = write(file); err == nil {
 		err = file.Sync()
 	}
 	if err = errors.Join(err, file.Close()); err == nil {
@@ -91,29 +99,45 @@ func (d *directory) openSegment(_ context.Context, g storedSegment, _ bool) (io.
 	case g.tiered:
 		return nil, "", status.New(status.InvalidArgument, "%s holds a recovery manifest, which needs its bucket: use `quire bucket recover`", d.path)
 	case len(g.pieces) > 0:
-		return &fileSequence{dir: d, names: g.names()}, d.locate(segmentDir, pieceDir(g.ID)), nil
+		var extents []extent
+		for _, p := range g.pieces {
+			extents = append(extents, extent{key: p.name(g.ID), size: p.size})
+		}
+		return &fileSequence{dir: d, extents: skipBytes(extents, g.skip)}, d.locate(segmentDir, pieceDir(g.ID)), nil
 	}
-	file, err := d.fs.Open(path)
+	file, err := d.openAt(path, g.skip)
 	return file, path, err
+}
+
+// openAt opens a file for reading from an offset on.
+func (d *directory) openAt(path string, offset uint64) (io.ReadCloser, error) {
+	file, err := d.fs.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.NewSectionReader(file, int64(offset), math.MaxInt64-int64(offset)), file}, nil
 }
 
 // fileSequence reads files in segmentDir one after the other.
 type fileSequence struct {
 	dir     *directory
-	names   []string
-	current vfs.File
+	extents []extent
+	current io.ReadCloser
 }
 
 func (s *fileSequence) Read(p []byte) (n int, err error) {
 	if s.current == nil {
-		if len(s.names) == 0 {
+		if len(s.extents) == 0 {
 			return 0, io.EOF
 		}
-		file, err := s.dir.fs.Open(s.dir.locate(segmentDir, s.names[0]))
+		file, err := s.dir.openAt(s.dir.locate(segmentDir, s.extents[0].key), s.extents[0].offset)
 		if err != nil {
 			return 0, err
 		}
-		s.current, s.names = file, s.names[1:]
+		s.current, s.extents = file, s.extents[1:]
 	}
 	if n, err = s.current.Read(p); errors.Is(err, io.EOF) {
 		err = s.Close()

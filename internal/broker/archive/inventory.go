@@ -174,6 +174,7 @@ func (v *inventory) add(o objstore.Object, refs *References) {
 	case o.Key == tiering.HeartbeatKey(owner):
 		v.heartbeats[owner] = o.Modified
 	case o.Key == tiering.FenceKey(owner): // it stays, like the heartbeat, in case a copy of that cluster is started
+	case o.Key == pulseKey(owner), o.Key == PromotionKey(owner): // the marker must stop that cluster whenever it returns
 	case strings.HasPrefix(o.Key, tiering.HeirsPrefix(owner)):
 		v.heirs[owner] = append(v.heirs[owner], o.Key)
 	case !refs.bucket.Owns(owner):

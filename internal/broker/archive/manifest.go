@@ -41,6 +41,8 @@ type Summary struct {
 	Ended time.Time `json:"ended"`
 	// Cut is set if all topics, except those in Stale, are captured as of one moment.
 	Cut bool `json:"cut,omitempty"`
+	// Final is set if the cluster was read-only, and the backup has every write that it has acknowledged or still can.
+	Final bool `json:"final,omitempty"`
 	// Stale lists the topics that were unavailable at that moment.
 	Stale []Stale `json:"stale,omitempty"`
 	// Cluster is the cluster's ID, or empty for a single-node broker. Stores lists the store IDs of its nodes.

@@ -28,6 +28,10 @@ type Recovery struct {
 	bucket objstore.Bucket
 	// Purge makes Write delete all earlier manifests, if the new one is complete.
 	Purge bool
+	// After is a name that the new manifest must sort after, even if no manifest has it.
+	After string
+	// BeforeFinal, if not nil, is called before a final manifest is stored. An error discards the manifest.
+	BeforeFinal func(ctx context.Context, name string) error
 }
 
 // RecoveryOf returns the recovery manifests of the cluster that writes objects as owner.
@@ -45,7 +49,10 @@ func piecePrefix(owner ident.Incarnation) string { return owner.String() + "/pie
 // writes the manifest and before each deletion. stillWriter must return an error if another broker may have taken over
 // writing the manifests.
 func (r *Recovery) Write(ctx context.Context, from Source, clock func() time.Time, stillWriter func(context.Context) error) (Created, error) {
-	return r.Create(ctx, from, Config{Rate: recoveryRate, Keep: keptManifests, Clock: clock, recovery: true, purge: r.Purge, held: checkFunc(stillWriter)})
+	return r.Create(ctx, from, Config{
+		Rate: recoveryRate, Keep: keptManifests, Clock: clock, recovery: true, purge: r.Purge, held: checkFunc(stillWriter),
+		after: r.After, beforeFinal: r.BeforeFinal,
+	})
 }
 
 // checkFunc implements lock with a function that returns an error if the caller has lost exclusive access.

@@ -28,6 +28,9 @@ type Repository struct {
 // String returns the repository's path or URL.
 func (d *Repository) String() string { return d.files.locate() }
 
+// Names returns the names of the backups, oldest first, without reading their manifests.
+func (d *Repository) Names(ctx context.Context) ([]string, error) { return d.names(ctx) }
+
 // The directories of a repository.
 const (
 	manifestDir = "manifests"
@@ -53,7 +56,7 @@ type medium interface {
 	// parallelism returns how many files should be read or removed at the same time.
 	parallelism() int
 
-	// openSegment returns a reader for a segment's batches, and their location for messages. If readAhead is set, it
+	// openSegment returns a reader for a segment's batches after g.skip, and their location for messages. If readAhead is set, it
 	// may use more memory to read faster.
 	openSegment(ctx context.Context, g storedSegment, readAhead bool) (io.ReadCloser, string, error)
 	// acquire locks a directory, which it creates if necessary. It returns a lockedError if another process has the lock.
@@ -103,6 +106,9 @@ type storedSegment struct {
 	pieces []piece
 	// tiered is set if the batches were not copied and must be read from the segment's object in the cluster's bucket.
 	tiered bool
+	// skip is the size of the batches that the reader has already, and resume is the position after them.
+	skip   uint64
+	resume position
 }
 
 // names returns the files in segmentDir that hold the segment.

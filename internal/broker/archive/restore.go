@@ -1,10 +1,8 @@
 package archive
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"slices"
@@ -13,10 +11,10 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/metadata/tiering"
@@ -46,7 +44,9 @@ type Target struct {
 	// omit it. Such a copy is only for reading: it would issue the original's cursors and versions again.
 	Only func(*catalog.Topic) *catalog.Topic
 
-	// inherit is the bucket from which the new cluster will read tiered segments. If it is nil, they are downloaded.
+	// shared is the location from which the new cluster will read tiered segments. If it is empty, they are downloaded.
+	shared string
+	// inherit, if not nil, is the bucket at that location, in which the restore marks those segments as needed.
 	inherit objstore.Bucket
 }
 
@@ -74,13 +74,57 @@ type Restored struct {
 // Setting is the value of one setting of a topic.
 type Setting struct{ Topic, Name, Value string }
 
+const (
+	// maxRestoreAttempts limits how many manifests a restore tries.
+	maxRestoreAttempts = 20
+	// A replica of a bucket may receive a recovery manifest before its pieces. A restore waits for them latePieceWaits times.
+	latePieceWaits    = 3
+	latePieceInterval = 2 * time.Second
+)
+
 // Restore creates the data directory of a new single-node cluster from a backup. Running it again resumes an
-// interrupted restore.
+// interrupted restore. If no backup is named and data is pruned during the copy, it continues with the newest backup.
 func (d *Repository) Restore(ctx context.Context, to Target) (Restored, error) {
+	if storage.IsStandby(to.FS, to.Path) {
+		return Restored{}, storage.StandbyError(to.Path)
+	}
+	if to.inherit != nil {
+		to.shared = to.inherit.String()
+	}
+	for attempt, waits := 1, 0; ; attempt++ {
+		done, err := d.restoreOnce(ctx, to)
+		if !IsMissing(err) || done.Name == "" {
+			return done, err
+		}
+		names, listErr := d.Names(ctx)
+		switch {
+		case listErr != nil:
+			return done, listErr
+		case to.Backup == "" && attempt < maxRestoreAttempts && len(names) > 0 && names[len(names)-1] > done.Name:
+		case !slices.Contains(names, done.Name):
+			return done, status.New(status.ConditionFailed,
+				"%s was pruned from %v during the restore: restore the newest instead, which reuses the data copied so far", done.Name, d)
+		case done.Bucket != "" && waits < latePieceWaits:
+			waits++
+			tasks.Pause(ctx, latePieceInterval)
+		default:
+			return done, err
+		}
+	}
+}
+
+func (d *Repository) restoreOnce(ctx context.Context, to Target) (Restored, error) {
 	a, state, err := d.Load(ctx, to.Backup)
 	if err != nil {
 		return Restored{Summary: a}, err
 	}
+	r := &restoreJob{Repository: d, to: to, about: &a, state: state}
+	return r.restore(ctx)
+}
+
+// restore turns the manifest's catalog into that of a new cluster, and creates its data directory.
+func (r *restoreJob) restore(ctx context.Context) (Restored, error) {
+	a, state, to := *r.about, r.state, r.to
 	// A wrong key must fail before the data directory is touched.
 	entries, coverage, err := a.accessEntries(to.Key)
 	if err != nil {
@@ -100,14 +144,21 @@ func (d *Repository) Restore(ctx context.Context, to Target) (Restored, error) {
 		to.Clock = time.Now
 	}
 	now := ident.TimestampOf(to.Clock())
-	later, err := relaxSettings(state, now, a.Bucket != "")
+	if r.mirror != nil {
+		state.DeferSettings()
+	}
+	expiry := now
+	if r.takeover.KeepRetention {
+		expiry = 0
+	}
+	later, err := relaxSettings(state, expiry, a.Bucket != "" && !r.takeover.Drill)
 	if err == nil && to.Only == nil {
 		err = state.SkipIssuedIDs(catalog.Restore{Taken: ident.TimestampOf(a.Began), Now: now, Random: ident.NewIncarnation()})
 	}
 	if err != nil {
 		return Restored{Summary: a}, err
 	}
-	r := &restoreJob{Repository: d, to: to, about: &a, state: state, access: entries}
+	r.to, r.state, r.access = to, state, entries
 	err = r.run(ctx)
 	return Restored{a, later, coverage, r.tieredBytes, r.damaged}, WrapOSError("restore to "+to.Path, err)
 }
@@ -160,13 +211,17 @@ func expired(t *catalog.Topic, now ident.Timestamp) bool {
 	})
 }
 
+// restoreJob copies one manifest into a data directory.
 type restoreJob struct {
 	*Repository
 	to     Target
 	about  *Summary
 	state  *catalog.State
 	access []acl.Entry
-	all    uint64
+	// mirror is set if the directory is a standby's, and takeover if that is being promoted.
+	mirror   *Mirror
+	takeover Takeover
+	all      uint64
 	// tieredBytes is the size of the segments that planDownloads left in the bucket.
 	tieredBytes uint64
 
@@ -186,18 +241,25 @@ func (r *restoreJob) run(ctx context.Context) error {
 		return err
 	}
 	r.planDownloads()
-	if err := checkFreeSpace(r.to.FS, r.to.Path, r.all); err != nil {
-		return err
-	}
-	store, err := storage.Open(r.to.FS, r.path(stagingDir), storage.Config{VerifyBytes: -1})
+	store, err := r.openStore()
 	if err != nil {
 		return err
 	}
 	// The store's identity becomes the new cluster's owner ID. It is random and survives an interruption, so a resumed
 	// restore rewrites the same markers in the bucket and leaves no stale ones.
 	heir := ident.Incarnation(store.Identity())
-	if err = r.markInherited(ctx, heir); err == nil {
+	err = deleteExcept(store, r.wanted()) // left by an interrupted attempt
+	if err == nil && r.to.inherit != nil {
+		err = r.markInherited(ctx, heir)
+	}
+	if err == nil {
 		err = r.fill(ctx, store)
+	}
+	if err == nil {
+		err = r.settle(store, func(segmentRef) bool { return true }, nil)
+	}
+	if err == nil && r.mirror != nil {
+		err = store.Wipe(ctx)
 	}
 	if err == nil {
 		err = r.writeCatalog(store, heir)
@@ -206,6 +268,13 @@ func (r *restoreJob) run(ctx context.Context) error {
 		return err
 	}
 	return r.publish()
+}
+
+func (r *restoreJob) openStore() (*storage.Store, error) {
+	if r.mirror != nil {
+		return r.mirror.openStore()
+	}
+	return storage.Open(r.to.FS, r.path(stagingDir), storage.Config{VerifyBytes: -1})
 }
 
 // planDownloads decides which tiered segments stay in the bucket. The segments that a new leader reads to recover the
@@ -217,7 +286,7 @@ func (r *restoreJob) planDownloads() {
 		maps.Copy(needed, tiering.RecoverySegments(t))
 	}
 	for g := range allSegments(r.state) {
-		if r.about.stored(g.SealedSegment).tiered && !needed[g.ID] && r.to.inherit != nil {
+		if r.about.stored(g.SealedSegment).tiered && !needed[g.ID] && r.to.shared != "" {
 			r.inBucket[g.ID] = true
 			r.tieredBytes += g.Bytes
 		} else {
@@ -245,14 +314,19 @@ func (r *restoreJob) markInherited(ctx context.Context, heir ident.Incarnation) 
 func (r *restoreJob) writeCatalog(store *storage.Store, heir ident.Incarnation) error {
 	owner := catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	state := r.state.MovedWith(owner, func(id ident.SegmentID) bool { return r.inBucket[id] })
+	if r.mirror != nil {
+		state.AwaitNodes()
+	}
 	if len(r.inBucket) > 0 {
 		// The location may differ from the manifest's, if the bucket is a replica of the original's.
-		record := catalog.Bucket{Location: r.to.inherit.String(), Owner: heir, Token: ident.NewIncarnation()}
+		record := catalog.Bucket{Location: r.to.shared, Owner: heir, Token: ident.NewIncarnation()}
 		if _, err := state.Apply(catalog.PutBucket{Bucket: record, Before: state.Bucket().Token}); err != nil {
 			return err
 		}
 	}
-	state.NotePredecessors(r.state)
+	if !r.takeover.Drill { // a cluster may adopt and then delete the objects of its predecessors
+		state.NotePredecessors(r.state)
+	}
 	if err := putAccess(state, r.access); err != nil {
 		return err
 	}
@@ -269,7 +343,7 @@ func (r *restoreJob) reserve() (whole bool, err error) {
 		return false, err
 	}
 	has := func(name string) bool { return slices.Contains(names, name) }
-	if has(stagingDir) && has("MANIFEST") {
+	if has("MANIFEST") && (has(stagingDir) || r.mirror != nil) {
 		return true, r.publish()
 	}
 	segments, err := r.to.FS.List(r.path("segments"))
@@ -277,13 +351,16 @@ func (r *restoreJob) reserve() (whole bool, err error) {
 		return false, err
 	}
 	if has("STORE") || has("MANIFEST") || has("journal") || len(segments) > 0 {
-		return false, status.New(status.InvalidArgument,
-			"%s already contains the data of a broker and was not changed: choose a new or empty directory", r.to.Path)
+		return false, errHasData(r.to.Path)
 	}
 	if err := makeDir(r.to.FS, r.to.Path); err != nil { // created separately, because makeDir does not make parents private
 		return false, err
 	}
 	return false, makeDir(r.to.FS, r.path("segments"))
+}
+
+func errHasData(path string) error {
+	return status.New(status.InvalidArgument, "%s already contains the data of a broker and was not changed: choose a new or empty directory", path)
 }
 
 // publish moves the restored files from the staging subdirectory into the data directory.
@@ -309,122 +386,4 @@ func (r *restoreJob) publish() error {
 		return err
 	}
 	return syncDir(r.to.FS, r.to.Path)
-}
-
-// fill copies the backup's segments into store and deletes any others.
-func (r *restoreJob) fill(ctx context.Context, store *storage.Store) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(r.files.parallelism())
-	for _, g := range slices.DeleteFunc(slices.Collect(allSegments(r.state)), func(g segmentRef) bool { return r.inBucket[g.ID] }) {
-		group.Go(func() error {
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			stored := r.about.stored(g.SealedSegment)
-			switch err := r.segment(ctx, store, g.in, stored); {
-			case stored.tiered && r.to.inherit != nil && status.CodeOf(err) == status.DataCorrupt:
-				r.leaveInBucket(g, err) // one damaged object must not prevent the recovery of everything else
-			case err != nil:
-				return fmt.Errorf("topic %s: %w", g.topic.Name.Short(), err)
-			}
-			return nil
-		})
-	}
-	if err := group.Wait(); err != nil {
-		return err
-	}
-	wanted := map[ident.SegmentID]bool{}
-	for g := range allSegments(r.state) {
-		wanted[g.ID] = !r.inBucket[g.ID]
-	}
-	var others []ident.SegmentID // segments left by an interrupted restore of another backup
-	for _, info := range store.Segments() {
-		if !wanted[info.ID] {
-			others = append(others, info.ID)
-		}
-	}
-	return store.Delete(others...)
-}
-
-func (r *restoreJob) leaveInBucket(g segmentRef, cause error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.inBucket[g.ID] = true
-	r.damaged = append(r.damaged, Problem{r.about.Name, g.topic.Name.Short(), cause})
-}
-
-func (r *restoreJob) progress(bytes uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.done += bytes; r.to.Progress != nil {
-		r.to.Progress(r.done, r.all)
-	}
-}
-
-// segment copies one segment, unless an interrupted attempt has already done so.
-func (r *restoreJob) segment(ctx context.Context, store *storage.Store, in *catalog.Range, g storedSegment) error {
-	if seg, ok := store.Segment(g.ID); ok {
-		info := seg.Info()
-		if info.Sealed && info.Range == in.ID && info.Tail.Base == g.End && info.Tail.Chain == g.Digest && info.Lost == g.lost {
-			r.progress(g.Bytes)
-			return nil
-		}
-		if err := store.Delete(g.ID); err != nil {
-			return err
-		}
-	}
-	seg, err := store.CreateWithLost(storage.Meta{
-		ID: g.ID, Range: in.ID, Epoch: g.Epoch, Base: g.Base, UserBefore: g.UserBefore, Chain: g.Chain,
-	}, g.lost)
-	if err != nil {
-		return err
-	}
-	appends := appender{seg: seg, results: make(chan error, maxPendingBatches)}
-	unreported := g.Bytes
-	err = r.read(ctx, g, true, func(b []byte) error {
-		n := min(uint64(len(b)), unreported)
-		unreported -= n
-		r.progress(n)
-		return appends.add(b)
-	})
-	switch err = errors.Join(err, appends.wait(0)); {
-	case err == nil:
-		_, err = seg.Seal()
-		return err
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case status.CodeOf(err) != status.Internal: // an error of the target disk or of the bucket
-		return err
-	}
-	return status.New(status.DataCorrupt, "%w", err)
-}
-
-// maxPendingBatches limits the appends in flight.
-const maxPendingBatches = 64
-
-// appender pipelines appends to a segment.
-type appender struct {
-	seg     *storage.Segment
-	results chan error
-	waiting int
-	err     error
-}
-
-func (a *appender) add(b []byte) error {
-	if err := a.wait(maxPendingBatches - 1); err != nil {
-		return err
-	}
-	if err := a.seg.Append(bytes.Clone(b), func(err error) { a.results <- err }); err != nil {
-		return err
-	}
-	a.waiting++
-	return nil
-}
-
-// wait blocks until at most n appends are in flight, and returns the errors so far.
-func (a *appender) wait(n int) error {
-	for ; a.waiting > n; a.waiting-- {
-		a.err = errors.Join(a.err, <-a.results)
-	}
-	return a.err
 }

@@ -13,12 +13,21 @@ import (
 // ends of the segments for checkNotShortened.
 func (c *backupJob) checkNothingLost(last, now *catalog.State) error {
 	c.backedUp = map[ident.SegmentID]ident.Offset{}
+	if t := findRolledBack(last, now, c.backedUp); t != nil {
+		return c.rolledBackError(t)
+	}
+	return nil
+}
+
+// findRolledBack returns a topic that has lost a range or segment between two catalogs, or nil. It adds to ends the segments of
+// the older catalog that must never become shorter.
+func findRolledBack(last, now *catalog.State, ends map[ident.SegmentID]ident.Offset) *catalog.Topic {
 	for old := range last.After(catalog.Name{}) {
 		for _, r := range old.Ranges {
 			t, exists := now.TopicOf(r.ID)
 			switch {
 			case !now.IssuedRange(r.ID), exists && t.ID != old.ID:
-				return c.rolledBackError(old)
+				return old
 			case !exists || mayLoseTail(old) || mayLoseTail(t):
 				continue
 			}
@@ -27,9 +36,9 @@ func (c *backupJob) checkNothingLost(last, now *catalog.State) error {
 				if g.End <= max(g.Base, current.Start) {
 					continue
 				}
-				c.backedUp[g.ID] = g.End
+				ends[g.ID] = g.End
 				if !continues(current, &g) {
-					return c.rolledBackError(t)
+					return t
 				}
 			}
 		}

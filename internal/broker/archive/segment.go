@@ -127,6 +127,9 @@ func (d *Repository) read(ctx context.Context, g storedSegment, readAhead bool, 
 	}
 	defer file.Close()
 	w := walk(&g.OpenSegment)
+	if g.skip > 0 {
+		w.end, w.chain, w.bytes = g.resume.offset, g.resume.digest, g.skip
+	}
 	err = w.batches(file, func(b []byte) error {
 		if err := f(b); err != nil || w.end < g.End {
 			return err

@@ -26,6 +26,9 @@ const putBucketAttempts = 10
 
 // CheckBucket finds the objects that are missing from the bucket, and the orphans that nothing refers to.
 func (b *Bucket) CheckBucket(ctx context.Context, q *quirev1.CheckBucketRequest) (*quirev1.CheckBucketResponse, error) {
+	if q.DeleteOrphans && b.cfg.Topics.ReadOnly() {
+		return nil, status.New(status.ConditionFailed, "a read-only cluster deletes nothing from its bucket")
+	}
 	return archive.Check(ctx, b.cfg.Bucket, b.bucketReferences, q.DeleteOrphans)
 }
 

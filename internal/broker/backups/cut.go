@@ -24,7 +24,7 @@ func (src *Source) backupCut(ctx context.Context, id []byte, after catalog.Name)
 	if c == nil {
 		return nil, status.New(status.ConditionFailed, "this broker does not have the backup's cut: take a new one")
 	}
-	res := &quirev1.BackupCatalogResponse{Store: src.cfg.Self[:], CutId: c.ID[:]}
+	res := &quirev1.BackupCatalogResponse{Store: src.cfg.Self[:], CutId: c.ID[:], Final: c.Final}
 	var topics []*catalog.Topic
 	if topics, res.More = catalogPage(c.State.After(after)); res.More != "" {
 		cuts.Shelf.Put(c)

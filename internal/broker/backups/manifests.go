@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/tier"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 const (
@@ -52,6 +54,10 @@ type writerTerm struct {
 	purging bool
 	// contested is the catalog's flag as of the last round.
 	contested bool
+	// site is the catalog's record as of the start of the current step, with the step's own changes.
+	site catalog.Site
+	// newest is the name of the last manifest of this term.
+	newest string
 }
 
 // NewManifests returns the broker's writer of recovery manifests, and registers its metrics.
@@ -95,10 +101,14 @@ func (w *Manifests) owner() ident.Incarnation {
 // step writes a manifest or moves the fence, if either is due.
 func (w *Manifests) step(ctx context.Context, interval time.Duration) {
 	t, started := &w.term, time.Now()
+	if site := w.cfg.Control.Site(); site != t.site { // writes may be waiting for a manifest
+		t.site, t.manifestDue, t.incomplete = site, started, 0
+		w.changes.reset()
+	}
 	switch {
 	case !started.Before(t.manifestDue), w.purges.hasNew():
 		t.purging = w.purges.start()
-		if w.write(ctx) && !t.purging {
+		if w.write(ctx) && !t.purging && !t.isSwitching() {
 			t.incomplete = 0
 		} else {
 			interval = backoff.Policy{Min: firstManifestRetry, Max: interval}.Delay(t.incomplete + 1)
@@ -110,6 +120,9 @@ func (w *Manifests) step(ctx context.Context, interval time.Duration) {
 		if err := t.fence.Move(ctx); err != nil {
 			w.cfg.Log.Debug("failed to move the fence of the recovery manifests", "err", err)
 		}
+		if err := w.heedPromotion(ctx); err != nil {
+			w.cfg.Log.Debug("failed to check for a promoted standby", "err", err)
+		}
 	default:
 		return
 	}
@@ -119,7 +132,9 @@ func (w *Manifests) step(ctx context.Context, interval time.Duration) {
 // write runs one round, and reports the result in the status, the metrics and the log. It returns true if the bucket
 // now has a complete and current manifest.
 func (w *Manifests) write(ctx context.Context) bool {
+	heeding := w.heedPromotion(ctx)
 	upTo, stale, err := w.round(ctx)
+	err = cmp.Or(err, heeding)
 	if !upTo.IsZero() && w.term.moved {
 		w.report.setStale(stale)
 	}
@@ -132,6 +147,7 @@ func (w *Manifests) write(ctx context.Context) bool {
 	}
 	switch {
 	case ctx.Err() != nil, errors.Is(err, errNotWriter), errors.Is(err, tier.ErrOwnerChanged):
+	case errors.Is(err, catalog.ErrConflict) && w.cfg.Control.Site() != w.term.site: // the next round follows at once
 	case err != nil:
 		w.cfg.Log.Warn("failed to write a recovery manifest", "failures", w.report.setError(err), "err", err)
 	default:
@@ -158,6 +174,7 @@ func (w *Manifests) round(ctx context.Context) (upTo time.Time, stale []archive.
 		if err := t.fence.Move(ctx); err != nil {
 			return time.Time{}, nil, err
 		}
+		err = w.writePulse(ctx, upTo)
 	}
 	return upTo, stale, err
 }

@@ -3,6 +3,7 @@ package backups
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
@@ -30,11 +31,21 @@ func (w *Manifests) update(ctx context.Context, owner ident.Incarnation) (upTo t
 	if err := w.cfg.Control.Barrier(checking); err != nil {
 		return time.Time{}, nil, err
 	}
+	if w.term.isFinal() {
+		if w.cfg.Control.Site() != w.term.site {
+			return time.Time{}, nil, catalog.ErrConflict
+		}
+		return began, nil, nil
+	}
+	if w.term.isSwitching() {
+		w.changes.reset()
+	}
 	if w.changes.poll(checking); !w.changes.changed {
 		return began, nil, nil
 	}
 	stillWriter := func(ctx context.Context) error { return w.checkWriter(ctx, owner) }
 	manifests := w.repository(owner)
+	manifests.After, manifests.BeforeFinal = w.term.site.Announced, w.announceFinal
 	manifests.Purge = w.term.purging
 	done, err := manifests.Write(ctx, w, w.cfg.WallClock, stillWriter)
 	if err == nil && done.Purged {
@@ -44,6 +55,10 @@ func (w *Manifests) update(ctx context.Context, owner ident.Incarnation) (upTo t
 	w.changes.changed = err != nil || done.Partial()
 	if err == nil {
 		w.cfg.Log.Debug("wrote a recovery manifest", "name", done.Name, "copied_bytes", done.Copied)
+	}
+	if done.Name != "" { // it is stored, even if pruning has failed
+		w.term.newest = done.Name
+		err = errors.Join(err, w.afterManifest(ctx, &done.Summary))
 	}
 	return done.Began, done.Stale, err
 }

@@ -65,6 +65,8 @@ func (w *Manifests) Purge(ctx context.Context, before ident.Timestamp) (done boo
 		return false, nil
 	case w.cfg.Bucket == nil || w.cfg.Bucket.String() != record.Location:
 		return false, status.New(status.Unavailable, "the leader of the control plane does not have the cluster's bucket: start it with --bucket %s", record.Location)
+	case w.cfg.Topics.ReadOnly():
+		return false, catalog.ErrReadOnly
 	case s == nil:
 		if err := w.checkNoManifests(ctx, record.Owner, "set bucket-recovery-interval, so that they are replaced"); err != nil {
 			return false, err

@@ -40,6 +40,10 @@ type Cut struct {
 	Ends map[ident.SegmentID]ident.Offset
 	// Unavailable lists the topics that the cut does not cover, because one of their leaders is unreachable.
 	Unavailable []ident.TopicID
+	// Final is set if the cluster is read-only, and no node can acknowledge a write that the cut lacks until that ends. Unconfirmed is
+	// the error of Cluster.ConfirmStopped, if that is the obstacle.
+	Final       bool
+	Unconfirmed error
 }
 
 // Report is a node's response to the end of a hold.

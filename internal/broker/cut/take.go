@@ -45,6 +45,10 @@ type Cluster interface {
 	Hold(ctx context.Context, at ident.StoreID, id ID, limit time.Duration) (ident.Incarnation, error)
 	// Release ends a hold, and fails if that had ended already. It leaves Report.Process zero.
 	Release(ctx context.Context, at ident.StoreID, id ID) (Report, error)
+	// Site returns the local catalog's record of the site.
+	Site() catalog.Site
+	// ConfirmStopped returns nil only if no client's record or change can commit any more while a read-only mode lasts.
+	ConfirmStopped(ctx context.Context, mode catalog.WriteMode) error
 	// AwaitLeader waits until a range has a leader, which is elected if necessary.
 	AwaitLeader(ctx context.Context, topic *catalog.Topic, r ident.RangeID) error
 }
@@ -153,6 +157,12 @@ func (t *Taker) failOver(ctx context.Context, ranges []rangeRef, unavailable map
 
 // attempt holds the owners once. It fails if the result does not cover a range, unless that is known to be unavailable.
 func (t *Taker) attempt(ctx context.Context, owners []ident.StoreID, limit time.Duration, unavailable map[ident.RangeID]bool) (*Cut, error) {
+	// The proof for a final cut comes first, so that the catalog and the ends are read after the last write.
+	var unconfirmed error
+	before := t.cluster.Site()
+	if before.Stopping() {
+		unconfirmed = t.cluster.ConfirmStopped(ctx, before.Mode)
+	}
 	tasks.Pause(ctx, time.Until(t.restUntil))
 	began := time.Now()
 	h, err := t.hold(ctx, owners, limit)
@@ -173,6 +183,9 @@ func (t *Taker) attempt(ctx context.Context, owners []ident.StoreID, limit time.
 	if err := t.readSeals(ctx, res.sealed, c.Ends); err != nil {
 		return nil, err
 	}
+	after := t.cluster.Site()
+	c.Unconfirmed = unconfirmed
+	c.Final = before.Stopping() && unconfirmed == nil && after.Stopping() && after.Mode == before.Mode && len(c.Unavailable) == 0
 	return c, nil
 }
 

@@ -46,6 +46,9 @@ type cluster struct {
 	nodes []*node
 	// beforeBarrier, if not nil, runs at the start of each barrier.
 	beforeBarrier func()
+	site          catalog.Site
+	// confirm is the body of ConfirmStopped.
+	confirm func() error
 
 	mu sync.Mutex
 	// topics is the true catalog, and synced the taker's copy as of its last barrier.
@@ -126,6 +129,10 @@ func (c *cluster) Barrier(ctx context.Context) error {
 	tasks.Pause(ctx, ms)
 	return ctx.Err()
 }
+
+func (c *cluster) Site() catalog.Site { return c.site }
+
+func (c *cluster) ConfirmStopped(context.Context, catalog.WriteMode) error { return c.confirm() }
 
 func (c *cluster) Catalog() (*catalog.State, []*catalog.Topic) { return catalog.New(), c.synced }
 
@@ -359,4 +366,24 @@ func TestShelfForgetsOldCuts(t *testing.T) {
 			t.Error("the shelf still has a cut after two minutes")
 		}
 	})
+}
+
+func TestCutIsFinalOnlyWithProofThatStillHolds(t *testing.T) {
+	for name, x := range map[string]struct {
+		after catalog.Site
+		err   error
+		final bool
+	}{
+		"confirmed":        {after: catalog.Site{Mode: 1}, final: true},
+		"unconfirmed":      {after: catalog.Site{Mode: 1}, err: errors.New("busy")},
+		"resuming":         {after: catalog.Site{Mode: 1, Resuming: true}},
+		"off and on again": {after: catalog.Site{Mode: 3}},
+	} {
+		inCluster(t, func(c *cluster) {
+			c.site.Mode, c.confirm = 1, func() error { c.site = x.after; return x.err }
+			if taken, err := cut.NewTaker(c).Take(c.t.Context()); err != nil || taken.Final != x.final {
+				c.t.Errorf("%s: got %+v and %v, want Final=%t", name, taken, err, x.final)
+			}
+		})
+	}
 }

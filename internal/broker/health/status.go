@@ -52,6 +52,8 @@ type ClusterStatus struct {
 	// Busiest ranks the topics that are being written, according to the nodes in Usage; see balancer.Rank.
 	Busiest []balancer.TopicLoad
 	BucketStatus
+	// site says whether the cluster is read-only.
+	site catalog.Site
 	// diskFull is set if this node has no disk space for appends.
 	diskFull bool
 	// ownFault is set if this node cannot do its work.
@@ -86,6 +88,7 @@ func (rp *Reporter) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	stuck := make(chan []*peerpb.StuckTarget, 1)
 	go func() { stuck <- rp.stuckTargets(limited) }()
 	s.Vnodes = rp.cfg.Vnodes.Statuses(limited)
+	s.site = rp.cfg.Control.Site()
 	s.Led = s.Vnodes[catalog.Root].Led
 	nodes := rp.cfg.Control.Nodes()
 	alive := rp.aliveFunc(nodes, s.Led)

@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
@@ -84,7 +85,7 @@ func (b *ReadBatch) fail(err error) {
 // false and calls b.Done later. Unless b.By is Stale, each value reflects all writes acknowledged before the
 // call. The errors are those of ReadKey.
 func (k *Store) ReadKeys(b *ReadBatch) (finished bool) {
-	t, err := k.manager.Lookup(b.Topic)
+	t, err := k.topicForRead(b.Topic)
 	if err == nil {
 		err = (&KeyRead{Topic: b.Topic, Sum: b.Sum}).checkTopic(t.Info())
 	}
@@ -101,6 +102,14 @@ func (k *Store) ReadKeys(b *ReadBatch) (finished bool) {
 	b.began = k.manager.Elapsed()
 	k.continueRead(b)
 	return false
+}
+
+// topicForRead finds the topic of a client's read. It fails in a read-only cluster, whose standby may already have newer values.
+func (k *Store) topicForRead(name string) (*topics.Topic, error) {
+	if k.manager.ReadOnly() {
+		return nil, catalog.ErrReadOnly
+	}
+	return k.manager.Lookup(name)
 }
 
 func (b *ReadBatch) reset(t *topics.Topic) {

@@ -149,7 +149,7 @@ const (
 // ScanKeys lists keys with their values. Within a page, the keys of each range are a consistent snapshot, but
 // different ranges and later pages may reflect later writes. It returns the same errors as ReadKey.
 func (k *Store) ScanKeys(ctx context.Context, q KeyScan) (KeyPage, error) {
-	t, err := k.manager.Lookup(q.Topic)
+	t, err := k.topicForRead(q.Topic)
 	if err != nil {
 		return KeyPage{}, err
 	}

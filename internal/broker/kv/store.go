@@ -105,7 +105,7 @@ func (v *KeyValue) state() cache.Value {
 // the call. The errors are topic_not_found, wrong_topic_type, unavailable, data_corrupt, and canceled if ctx is
 // done.
 func (k *Store) ReadKey(ctx context.Context, q KeyRead) (KeyValue, error) {
-	t, err := k.manager.Lookup(q.Topic)
+	t, err := k.topicForRead(q.Topic)
 	if err != nil {
 		return KeyValue{}, err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 )
@@ -115,7 +116,11 @@ func (k *Store) advance(b *WriteBatch, wake []*writeQueue) []*writeQueue {
 			q = &queues.claimants
 		}
 		if slices.Contains(b.timedOut, q) {
-			b.fail(len(ops), k.manager.ExplainNoLeader(leader.ErrNoLeader))
+			err := catalog.ErrReadOnly
+			if !k.manager.ReadOnly() {
+				err = k.manager.ExplainNoLeader(leader.ErrNoLeader)
+			}
+			b.fail(len(ops), err)
 			continue
 		}
 		if q != b.queue {

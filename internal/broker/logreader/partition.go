@@ -351,6 +351,7 @@ func (r *PartitionRead) add(batches [][]byte, cr *catalog.Range, mark *Bookmark,
 			from := max(base, r.Next)
 			slice := PartitionSlice{Batch: b, Skip: int(from - base), Offset: from, Trimmed: base < start, NoZstd: r.NoZstd}
 			mark.stored, mark.sent = len(b), slice.Size(&h)
+			slice.Epoch = catalog.KafkaEpoch(cr.EpochAt(h.Base))
 			if mark.refused = !first && r.Bytes+mark.sent > limit; mark.refused {
 				r.Full = true
 				return false, nil

@@ -76,8 +76,9 @@ func (b *Broker) assembleCoordinator(servers Servers) {
 // assembleOperations builds the components that serve operators.
 func (b *Broker) assembleOperations(servers Servers) {
 	cfg, self, name := &b.cfg, b.owner.Store, ""
+	var join []string
 	if b.cluster != nil {
-		name = cfg.Cluster.Name
+		name, join = cfg.Cluster.Name, cfg.Cluster.Join
 	}
 	b.Roster = roster.New(roster.Config{
 		Self: self, Control: b.control, Members: b.members, RPC: b.rpc, Name: name, Cluster: b.cluster, Changed: &b.brokersChanged,
@@ -91,6 +92,7 @@ func (b *Broker) assembleOperations(servers Servers) {
 	b.Nodes = clusterops.NewNodes(ops)
 	b.Vnodes = clusterops.NewVnodes(ops, clusterops.VnodeLimits{Topics: cfg.VnodeTopics, SnapshotBytes: cfg.VnodeSnapshotBytes}, cfg.Registry)
 	b.handover = clusterops.NewHandover(ops)
+	b.takeover = clusterops.NewTakeover(ops, join)
 
 	backup := backups.Config{
 		Self: self, Control: b.control, Topics: b.Topics, Clock: b.clock, Access: b.Access, Log: b.log,
@@ -99,6 +101,7 @@ func (b *Broker) assembleOperations(servers Servers) {
 	b.Backups = backups.NewSource(backup, b.Coordinator.AskRelays)
 	b.Bucket = backups.NewBucket(backup)
 	b.Manifests = backups.NewManifests(backup, b.Backups, cfg.Registry)
+	b.Switch = backups.NewSwitch(backup, b.Manifests)
 	b.Eraser = erasure.New(erasure.Config{
 		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Store: b.store, RPC: b.rpc, Log: b.log,
 		Registry: cfg.Registry, Standalone: b.cluster == nil, Tier: b.tier, Context: b.ctx, Go: b.tasks.Go,

@@ -34,6 +34,7 @@ func (b *Broker) start() {
 // startJobs starts the background jobs that act on the catalog.
 func (b *Broker) startJobs() {
 	b.spawn(b.Vnodes.Run)
+	b.spawn(b.takeover.Run)
 	b.spawn(b.balancer.Run)
 	b.spawn(b.rewriter.Run)
 	b.spawn(func(ctx context.Context) {

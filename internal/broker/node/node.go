@@ -80,8 +80,11 @@ type Broker struct {
 	Backups   *backups.Source
 	Bucket    *backups.Bucket
 	Manifests *backups.Manifests
+	// Switch makes the cluster read-only or writable.
+	Switch *backups.Switch
 
 	cfg      Config
+	takeover *clusterops.Takeover
 	handover *clusterops.Handover
 	log      *slog.Logger
 	store    *storage.Store
@@ -168,6 +171,14 @@ func (b *Broker) Ready() error {
 		return err
 	}
 	return cmp.Or(b.cluster.Ready(), b.CheckInService())
+}
+
+// CheckActive returns an error if a load balancer should send no clients to this cluster: it is read-only, or was promoted and lacks nodes.
+func (b *Broker) CheckActive() error {
+	if b.Topics.ReadOnly() {
+		return catalog.ErrReadOnly
+	}
+	return b.takeover.Ready()
 }
 
 // CheckInService returns an unavailable error with the cause if the cluster has taken this node out of service.

@@ -98,7 +98,7 @@ func (w *Rewriter) Memory() int64 { return w.memory.Load() }
 // Run does the work that is due, until ctx is done.
 func (w *Rewriter) Run(ctx context.Context) {
 	for range tasks.Every(ctx, w.cfg.Interval) {
-		for w.isSupported() && w.visitTopics(ctx) {
+		for w.isSupported() && !w.cfg.Topics.ReadOnly() && w.visitTopics(ctx) {
 		}
 	}
 }

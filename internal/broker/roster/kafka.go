@@ -24,6 +24,8 @@ type KafkaNode struct {
 type KafkaPartition struct {
 	// Leader is the node to which clients should send their requests. It is always listed in KafkaCluster.Nodes.
 	Leader int32
+	// Epoch does not change with Leader; see catalog.KafkaEpoch.
+	Epoch int32
 	// Replicas holds the replicas of the open segment, and InSync those among them that are alive.
 	Replicas, InSync []int32
 }
@@ -104,6 +106,7 @@ func kafkaIDs(nodes []*catalog.Node) map[ident.StoreID]int32 {
 // node can serve any partition, so a replica or another node stands in for a leader that is disconnected or lacks the listener.
 func (c *KafkaCluster) Partition(r *catalog.Range) (p KafkaPartition) {
 	members := c.ro.cfg.Members
+	p.Epoch = r.KafkaEpoch()
 	p.Leader = c.ids[c.leaders[uint64(r.ID)%uint64(len(c.leaders))]]
 	candidates := append([]ident.StoreID{members.LeaderOf(r)}, r.Open.Replicas...)
 	if i := slices.IndexFunc(candidates, func(s ident.StoreID) bool { return slices.Contains(c.leaders, s) }); i >= 0 {

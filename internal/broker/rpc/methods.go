@@ -139,6 +139,8 @@ var (
 	HoldAppends = method[peerpb.HoldRequest, peerpb.HoldResponse](Spec{Number: 32, Name: "a consistent cut"})
 	// ReleaseAppends ends a hold, and returns the commit positions of the node's ranges.
 	ReleaseAppends = method[peerpb.HoldRequest, peerpb.ReleaseResponse](Spec{Number: 33, Name: "a consistent cut"})
+	// Stopped succeeds if the node is read-only and has no unresolved append. Nodes at the floor do not serve it.
+	Stopped = method[peerpb.StoppedRequest, peerpb.Done](Spec{Number: 39, Name: "a read-only cluster", Idempotent: true})
 	// RecallSessions returns once the node has saved the groups and queues that it still has in a state store. Their requests wait
 	// for it, so its timeout is short. Nodes at the floor do not serve it.
 	RecallSessions = method[peerpb.RecallSessionsRequest, peerpb.Done](Spec{

@@ -119,3 +119,8 @@ func (b *Manager) pinTimeSummaries(ctx context.Context) error {
 func (t *Topic) retentionEvicts(info *catalog.Topic) bool {
 	return info.Type.Compacts() && t.b.Level().Has(feature.RetentionEvicts)
 }
+
+// enableReadOnly locks the nodes that lack feature.ReadOnly out of the cluster for good.
+func (b *Manager) enableReadOnly(ctx context.Context) error {
+	return b.Enable(ctx, feature.ReadOnly, "making the cluster read-only")
+}

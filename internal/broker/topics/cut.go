@@ -28,6 +28,8 @@ func (g rangeGate) Closed() bool {
 	return gate.Closed() && gate.Wait(g.r.resumeAppends)
 }
 
+func (g rangeGate) ReadOnly() bool { return g.r.b.ReadOnly() }
+
 func (r *Range) resumeAppends() {
 	part := r.lock()
 	defer part.FlushAndUnlock()
@@ -154,6 +156,12 @@ type cutCluster struct{ host }
 func (c cutCluster) Catalog() (root *catalog.State, topics []*catalog.Topic) {
 	c.View(func(all *catalog.Catalog) { root, topics = all.Excerpt(nil), all.Topics() })
 	return root, topics
+}
+
+func (c cutCluster) Site() catalog.Site { return c.b.control.Site() }
+
+func (c cutCluster) ConfirmStopped(ctx context.Context, mode catalog.WriteMode) error {
+	return c.b.ConfirmStopped(ctx, mode)
 }
 
 func (c cutCluster) Hold(ctx context.Context, at ident.StoreID, id cut.ID, limit time.Duration) (ident.Incarnation, error) {

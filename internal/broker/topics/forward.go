@@ -6,6 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -51,7 +52,7 @@ func (r *Range) onForwardResponse(a leader.Append, m peer.Message, err error) {
 		answer.Result, answer.Err = parseForwardResponse(&a, &m)
 	}
 	code := status.CodeOf(err)
-	if code == status.Overloaded || code == status.FrameTooLarge {
+	if code == status.Overloaded || code == status.FrameTooLarge || catalog.IsReadOnly(err) && r.b.ReadOnly() {
 		// These errors can be reported synchronously, while the sender still holds the range lock, so reject
 		// the append in another goroutine.
 		r.b.continueAppend(&a, func() { r.b.RejectAppend(&a, err) })

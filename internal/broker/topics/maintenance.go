@@ -14,7 +14,7 @@ import (
 //   - Its catalog entry changes, or one of its ranges is locked and unlocked. Both add it to
 //     scheduler.due.
 //   - The deadline that Topic.maintain last returned passes.
-//   - The nodes of the cluster or their liveness change, or the cluster time steps. Then all topics are visited.
+//   - The nodes of the cluster or their liveness change, the write mode changes, or the cluster time steps. Then all topics are visited.
 //
 // A slow scan of all topics limits the damage if one of these triggers is ever missed.
 
@@ -33,7 +33,9 @@ const never = ident.Timestamp(math.MaxInt64)
 const overdue = ident.Timestamp(1)
 
 // generation returns a number that changes whenever all topics need maintenance.
-func (s *scheduler) generation() uint64 { return s.b.members.Generation() + s.b.clock.Generation() }
+func (s *scheduler) generation() uint64 {
+	return s.b.members.Generation() + s.b.clock.Generation() + uint64(s.b.control.WriteMode())
+}
 
 // scheduler decides when each topic is maintained. Any goroutine may add to due; only run uses the other fields.
 type scheduler struct {
@@ -161,7 +163,7 @@ func (t *Topic) maintain(now ident.Timestamp, clockOK bool) (next ident.Timestam
 	if s.RetentionAge > 0 {
 		t.ages.dateAll(state.Info) // on every node, since any may become the leader
 	}
-	if !state.activeRanges[0].RemoteLeader().IsZero() {
+	if !state.activeRanges[0].RemoteLeader().IsZero() || t.b.ReadOnly() {
 		return next
 	}
 	if slices.ContainsFunc(state.Info.Ranges, hasSegmentBelowFloor) {

@@ -44,6 +44,7 @@ func (s peerServer) register() {
 	rpc.WrittenTopics.Handle(b.rpc, func(context.Context, *peerpb.Done) (*peerpb.WrittenTopics, error) { return b.writeReports.take(), nil })
 	rpc.HoldAppends.Handle(b.rpc, b.cutHolds.handleHold)
 	rpc.ReleaseAppends.Handle(b.rpc, b.cutHolds.handleRelease)
+	rpc.Stopped.Handle(b.rpc, s.handleStopped)
 }
 
 // peerError reports a replica that lacks the requested records as unavailable, so that the caller tries another or retries.

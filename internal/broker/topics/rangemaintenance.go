@@ -29,8 +29,8 @@ func (m *rangeMaintenance) run(t *catalog.Topic, now ident.Timestamp, clockOK bo
 	defer part.FlushAndUnlock()
 	r.leader.ExpireAppends(r.b.retries.appendTimeout())
 	r.memory.measureKeys()
-	busy := clockOK && m.rollByAge(part, t.Settings, now)
-	busy = t.Type.Compacts() && r.compaction.maintain(t) || busy
+	busy := clockOK && !r.b.ReadOnly() && m.rollByAge(part, t.Settings, now)
+	busy = t.Type.Compacts() && !r.b.ReadOnly() && r.compaction.maintain(t) || busy
 	busy = r.memory.purgeKeys() || busy
 	busy = r.leader.ForgetErasedKeys() || busy
 	busy = r.leader.KeepTime() || busy
@@ -76,7 +76,7 @@ func (m *rangeMaintenance) rollByAge(part *replica.Driver, s catalog.Settings, n
 func (m *rangeMaintenance) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
 	r := m.r
 	cr := r.Catalog()
-	if cr.Open == nil || r.b.members.LeaderOf(cr) != r.b.owner.Store {
+	if cr.Open == nil || r.b.members.LeaderOf(cr) != r.b.owner.Store || r.b.ReadOnly() {
 		return never
 	}
 	seg, ok := r.b.store.Segment(cr.Open.ID)

@@ -61,3 +61,28 @@ func (r *topicRestore) checkLayout(t *catalog.Topic, layout client.RestoreLayout
 	}
 	return r.level.Require(feature.AddedPartitions, "restoring a topic that has gained partitions")
 }
+
+// positionInOlderCluster moves the queue before its first unfinished job or dead letter, if the cluster cannot take single jobs.
+func (q *queueRestore) positionInOlderCluster(ctx context.Context) (done bool, _ error) {
+	level, err := levelOf(ctx, q.x.to)
+	if err != nil || level.Has(feature.RestoredReaders) {
+		return false, err
+	}
+	missing, revived := q.countDetached(), 0
+	for _, p := range q.letters {
+		if p.Range == 0 {
+			missing++
+		} else {
+			revived++
+		}
+	}
+	if q.rewinder.repeated+revived+missing > 0 {
+		q.staysPaused = true
+		q.x.warn("queue %q is left paused, because the cluster is too old to restore single jobs: it would run %d finished jobs and %d dead letters "+
+			"again, and lacks %d whose records are not in the topic. Upgrade and restore again, or run `quire queue resume`",
+			q.name, q.rewinder.repeated, revived, missing)
+	} else if slices.ContainsFunc(q.paired, func(j *pendingJob) bool { return j.details != nil && !j.details.Scheduled }) {
+		q.x.warn("queue %q retries its jobs at once and counts their attempts from 1, because the cluster is too old to restore single jobs", q.name)
+	}
+	return true, q.reset(ctx, q.rewinder.at)
+}

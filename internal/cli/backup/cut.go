@@ -35,6 +35,7 @@ func readCut(ctx context.Context, from Source) (*cut.Cut, error) {
 		if err != nil {
 			return nil, err
 		}
+		c.Final = page.Final
 		if len(page.ID) == 0 {
 			return nil, status.New(status.NotSupported, "the cluster has nodes of a release older than %s, which cannot take a consistent cut: "+
 				"back it up with the `quire` command of that older release; this version restores such a backup", feature.Floor.Release())

@@ -2,16 +2,12 @@ package backup
 
 import (
 	"context"
-	"os"
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quirelog/quire"
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -21,32 +17,11 @@ const maxConcurrentKeys = 256
 // restoreKeys copies the values of a cache or counter to the target topic, and returns the number of keys. To
 // compute the current values from the log, it restores the topic into a temporary embedded broker and scans it.
 func (r *topicRestore) restoreKeys(ctx context.Context, t *catalog.Topic, as string) (uint64, error) {
-	dir, err := os.MkdirTemp(r.to.Scratch, "quire-restore-")
-	if err != nil {
-		return 0, archive.WrapOSError("restore a cache", err)
-	}
-	defer os.RemoveAll(dir)
-	data := vfs.Default.PathJoin(dir, "data")
-	if _, err := r.Restore(ctx, archive.Target{FS: vfs.Default, Path: data, Backup: r.to.Backup, Only: func(other *catalog.Topic) *catalog.Topic {
-		if other.ID != t.ID {
-			return nil
-		}
-		alone := *other
-		alone.Settings.RetentionAge, alone.Settings.RetentionBytes = 0, 0
-		return &alone
-	}}); err != nil {
-		return 0, err
-	}
-	b, err := quire.Open(data)
+	from, err := r.unpack(ctx, t, nil)
 	if err != nil {
 		return 0, err
 	}
-	defer b.Close()
-	from, err := b.Client(ctx)
-	if err != nil {
-		return 0, err
-	}
-	defer from.Close()
+	defer from.close()
 	w := keyWriter{topicRestore: r, share: topicBytes(t)}
 	w.group, w.ctx = errgroup.WithContext(ctx)
 	w.group.SetLimit(maxConcurrentKeys)

@@ -139,21 +139,27 @@ func (clusterWithoutCompaction) Directory() api.Directory {
 	return api.Directory{Level: feature.Partitions.Level()}
 }
 
+// asOlderCluster returns a client to which the cluster reports feature level 9.
+func (c *cluster) asOlderCluster() *client.Client {
+	t, network := c.t, pipenet.New()
+	backend := api.NodeBackend(c.node)
+	backend.State = clusterWithoutCompaction{StateBackend: backend.State}
+	server, err := native.New(api.New(api.Config{Backend: backend, Cluster: clusterWithoutCompaction{}}), native.Config{})
+	must(t, err)
+	ln := network.Listen("older:1")
+	go func() { _ = server.Serve(ln) }()
+	t.Cleanup(func() { must(t, server.Shutdown(context.Background())) })
+	older, err := client.Dial(t.Context(), "older:1", client.WithDialer(network.Dial))
+	must(t, err)
+	t.Cleanup(func() { _ = older.Close() })
+	return older
+}
+
 func TestCompactedTopicIsRestoredIntoOlderCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, network := newInMemory(t, nil, "partitions", "1", "compact", "true"), pipenet.New()
+		c := newInMemory(t, nil, "partitions", "1", "compact", "true")
 		c.place(0, 0, "a.b")
-		backend := api.NodeBackend(c.node)
-		backend.State = clusterWithoutCompaction{StateBackend: backend.State}
-		server, err := native.New(api.New(api.Config{Backend: backend, Cluster: clusterWithoutCompaction{}}), native.Config{})
-		must(t, err)
-		ln := network.Listen("older:1")
-		go func() { _ = server.Serve(ln) }()
-		defer func() { must(t, server.Shutdown(context.Background())) }()
-		older, err := client.Dial(t.Context(), "older:1", client.WithDialer(network.Dial))
-		must(t, err)
-		defer older.Close()
-
+		older := c.asOlderCluster()
 		done := c.restoreAgain(older)
 		if got := fmt.Sprint(partitionContents(t, c, "again")[1:], done.Shifted, done.Later); got != "[0=a 1=b] [0] [{again compact true}]" {
 			t.Errorf("the records, shifted partitions and deferred settings are %s", got)

@@ -9,8 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/pacer"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -31,9 +34,11 @@ type TopicTarget struct {
 	Topic, As string
 	// Rate limits writes, in bytes per second. 0 means unlimited.
 	Rate int64
-	// Scratch is the directory for the temporary broker that restores caches and counters. Default: the
+	// Scratch is the directory for the temporary broker that restores caches, counters, groups and queues. Default: the
 	// system's temporary directory.
 	Scratch string
+	// ScratchFS, if not nil, holds that broker's data instead.
+	ScratchFS vfs.FS
 	// Progress, if not nil, is called with the bytes restored so far and the total.
 	Progress func(done, all uint64)
 }
@@ -54,6 +59,15 @@ type Copy struct {
 	IncompleteStreams []string
 	// Shifted lists the partitions whose records have lower offsets than in the backup, because the cluster is too old to skip any.
 	Shifted []int
+	// Readers lists the restored queues and groups. Warnings describes, for the operator, each that differs from the backup.
+	Readers  []RestoredReader
+	Warnings []string
+}
+
+// RestoredReader is a restored "queue", "group" or "Kafka group".
+type RestoredReader struct {
+	Kind, Name string
+	Paused     bool
 }
 
 // Copies is the result of RestoreTopics.
@@ -88,6 +102,7 @@ func (d *Dir) RestoreTopics(ctx context.Context, to TopicTarget) (done Copies, e
 	if done.Deleted, err = deleteIncomplete(ctx, to.Client, r.pending); err != nil {
 		return done, err
 	}
+	r.withReaders = sync.OnceValues(func() (map[ident.TopicID]bool, error) { return r.topicsWithReaders(ctx, state, topics) })
 	r.pace = pacer.New(to.Rate, time.Second)
 	for _, t := range topics {
 		r.all += topicBytes(t)
@@ -122,6 +137,8 @@ type topicRestore struct {
 	all     uint64
 	// level is known only while a partitioned topic is restored.
 	level feature.Level
+	// withReaders caches topicsWithReaders.
+	withReaders func() (map[ident.TopicID]bool, error)
 }
 
 // restoreTopic creates and fills one topic.
@@ -146,10 +163,7 @@ func (r *topicRestore) restoreTopic(ctx context.Context, t *catalog.Topic) (c Co
 		err = r.applyTiering(ctx, t, &c)
 	}
 	if err == nil {
-		err = r.fill(ctx, t, &c)
-	}
-	if err == nil {
-		err = r.applyFinalSettings(ctx, t, made)
+		err = r.complete(ctx, t, made, &c)
 	}
 	if err != nil {
 		return c, errors.Join(err, r.discard(ctx, made))
@@ -157,6 +171,21 @@ func (r *topicRestore) restoreTopic(ctx context.Context, t *catalog.Topic) (c Co
 	// Remove the topic's pending marker even if ctx is canceled. Otherwise the next restore would delete the complete
 	// topic as incomplete.
 	return c, r.pending.End(context.WithoutCancel(ctx), made.ID)
+}
+
+// complete gives a new topic its records, its readers and its final settings.
+func (r *topicRestore) complete(ctx context.Context, t *catalog.Topic, made client.Topic, c *Copy) error {
+	readers := r.holdReaders(ctx, t, c)
+	defer readers.from.close()
+	if err := r.fill(ctx, t, c); err != nil {
+		return err
+	}
+	readers.position(ctx)
+	if err := r.applyFinalSettings(ctx, t, made); err != nil {
+		return err
+	}
+	readers.release(ctx)
+	return nil
 }
 
 func (r *topicRestore) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err error) {

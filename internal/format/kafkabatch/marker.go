@@ -30,7 +30,7 @@ func (s *Slice) AppendMarker(dst []byte) []byte {
 	if err != nil || !s.endsInHole(&h) {
 		return dst
 	}
-	return appendAbort(dst, &h, s.lastOffset(&h), 0, 0)
+	return s.appendAbort(dst, &h, s.lastOffset(&h), 0, 0)
 }
 
 // AppendStaleMarker is AppendMarker for a consumer that would return the marker's record to its program. That record gets the offset just
@@ -41,7 +41,7 @@ func (s *Slice) AppendStaleMarker(dst []byte, fetchOffset int64) []byte {
 	if err != nil {
 		return dst
 	}
-	return appendAbort(dst, &h, fetchOffset, int(min(s.lastOffset(&h)-fetchOffset, math.MaxInt32)), -1)
+	return s.appendAbort(dst, &h, fetchOffset, int(min(s.lastOffset(&h)-fetchOffset, math.MaxInt32)), -1)
 }
 
 func (s *Slice) lastOffset(h *batch.Header) int64 {
@@ -49,11 +49,11 @@ func (s *Slice) lastOffset(h *batch.Header) int64 {
 }
 
 // appendAbort appends a batch with abortRecord. recordDelta must be 0 or -1.
-func appendAbort(dst []byte, h *batch.Header, base int64, lastDelta int, recordDelta int64) []byte {
+func (s *Slice) appendAbort(dst []byte, h *batch.Header, base int64, lastDelta int, recordDelta int64) []byte {
 	out := append(append(dst, make([]byte, headerBytes)...), abortRecord...)
 	b, millis := out[len(dst):], floorMillis(int64(h.AppendTime))
 	binary.PutVarint(b[atMarkerOffsetDelta:], recordDelta)
-	putHeader(b, &batch.KafkaSection{BaseMillis: millis, HighestMillis: millis, LastDelta: lastDelta, Data: b[headerBytes:]}, base, 1)
+	putHeader(b, &batch.KafkaSection{BaseMillis: millis, HighestMillis: millis, LastDelta: lastDelta, Data: b[headerBytes:]}, base, 1, s.Epoch)
 	bigEndian.PutUint16(b[atAttributes:], attributeTransactional|attributeControl)
 	clear(b[atProducerID:atSequence]) // a transactional batch must have a producer and an epoch
 	bigEndian.PutUint32(b[atChecksum:], crc32.Checksum(b[atAttributes:], castagnoli))

@@ -15,6 +15,8 @@ type Slice struct {
 	Skip  int
 	// Offset is the Kafka offset at Skip, which in a thinned batch may have no record.
 	Offset int64
+	// Epoch is the leader epoch that the consumer sees, or -1.
+	Epoch int32
 	// Trimmed is set if the first record has been trimmed. The records before Skip must then not leave the broker.
 	Trimmed bool
 	// NoZstd is set if the consumer is too old for that codec.
@@ -77,7 +79,7 @@ func (s *Slice) Append(dst []byte, limit int) (out, stored []byte, err error) {
 	}
 	out = append(dst, make([]byte, headerBytes)...)
 	head := out[len(dst):]
-	putHeader(head, &section, s.Offset-int64(s.Skip), int64(h.Records()))
+	putHeader(head, &section, s.Offset-int64(s.Skip), int64(h.Records()), s.Epoch)
 	bigEndian.PutUint32(head[atChecksum:], batch.KafkaChecksum(head[atAttributes:], s.Batch, &h))
 	return out, section.Data, nil
 }
@@ -103,7 +105,7 @@ func (s *Slice) appendEncoded(dst []byte, limit int) ([]byte, error) {
 		}
 	}
 	b := out[len(dst):]
-	putHeader(b, &section, s.Offset, count)
+	putHeader(b, &section, s.Offset, count, s.Epoch)
 	bigEndian.PutUint32(b[atChecksum:], crc32.Checksum(b[atAttributes:], castagnoli))
 	return out, nil
 }
@@ -122,16 +124,16 @@ func (s *Slice) codecFor(r *batch.Reader, size, limit int) (codec kafkarecords.C
 }
 
 // putHeader fills in the header of a batch with the given section, except for its checksum.
-func putHeader(b []byte, s *batch.KafkaSection, offset, count int64) {
+func putHeader(b []byte, s *batch.KafkaSection, offset, count int64, epoch int32) {
 	bigEndian.PutUint64(b[atBaseOffset:], uint64(offset))
 	bigEndian.PutUint32(b[atLength:], uint32(headerBytes+len(s.Data)-atLeaderEpoch))
-	bigEndian.PutUint32(b[atLeaderEpoch:], math.MaxUint32) // -1 stands for none, here and in the producer's fields
+	bigEndian.PutUint32(b[atLeaderEpoch:], uint32(epoch))
 	b[atMagic] = magic
 	bigEndian.PutUint16(b[atAttributes:], uint16(s.Codec))
 	bigEndian.PutUint32(b[atLastOffsetDelta:], uint32(s.LastDelta))
 	bigEndian.PutUint64(b[atBaseTime:], uint64(s.BaseMillis))
 	bigEndian.PutUint64(b[atMaxTime:], uint64(s.HighestMillis))
-	bigEndian.PutUint64(b[atProducerID:], math.MaxUint64)
+	bigEndian.PutUint64(b[atProducerID:], math.MaxUint64) // -1 stands for none in the producer's fields
 	bigEndian.PutUint16(b[atProducerEpoch:], math.MaxUint16)
 	bigEndian.PutUint32(b[atSequence:], math.MaxUint32)
 	bigEndian.PutUint32(b[atCount:], uint32(count))

@@ -81,6 +81,9 @@ func refineAlterQueue(m *quirev1.AlterQueueRequest, t Traits) Traits {
 	if m.ClearMissed {
 		t.Feature, t.Creates = feature.ClearMissed, false
 	}
+	if len(m.RestoredJobs) > 0 {
+		t.Feature, t.FeatureName, t.Creates = feature.RestoredReaders, "restoring jobs", false
+	}
 	return t
 }
 

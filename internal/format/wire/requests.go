@@ -165,6 +165,12 @@ const (
 	TypeEndClaimsResponse Type = 171
 )
 
+// Frame types of site.proto.
+const (
+	TypeReadOnlyRequest  Type = 144
+	TypeReadOnlyResponse Type = 145
+)
+
 // Frame types of jobs.proto.
 const (
 	TypeJobRequest  Type = 98
@@ -238,7 +244,7 @@ var requests = index(
 	}).refinedBy(refineSettle),
 	row[quirev1.DescribeQueueRequest, quirev1.DescribeQueueResponse](TypeDescribeQueueRequest, Traits{Class: Interruptible, Retry: RetryAlways}),
 	row[quirev1.AlterQueueRequest, quirev1.AlterQueueResponse](TypeAlterQueueRequest, Traits{
-		Class: Interruptible, Retry: RetryAlways, Mutates: true, Creates: true,
+		Class: Direct, Payload: true, Retry: RetryAlways, Mutates: true, Creates: true,
 	}).refinedBy(refineAlterQueue),
 	row[quirev1.ResetQueueRequest, quirev1.ResetQueueResponse](TypeResetQueueRequest, Traits{
 		Class: Interruptible, Feature: feature.ReaderControl, Retry: RetryAlways, Mutates: true, Creates: true, Shards: AllShards,
@@ -326,6 +332,9 @@ var requests = index(
 		Feature: feature.Backups, Retry: RetryAlways,
 	}).refinedBy(refineBackupCatalog),
 	row[quirev1.BackupRecordsRequest, quirev1.BackupRecordsResponse](TypeBackupRecordsRequest, Traits{Feature: feature.Backups, Retry: RetryAlways}),
+	row[quirev1.ReadOnlyRequest, quirev1.ReadOnlyResponse](TypeReadOnlyRequest, Traits{
+		Class: Interruptible, Feature: feature.ReadOnly, FeatureName: "a read-only cluster", Retry: RetryAlways, Mutates: true,
+	}),
 	row[quirev1.CheckBucketRequest, quirev1.CheckBucketResponse](TypeCheckBucketRequest, Traits{Class: Interruptible, Feature: feature.Tiering}),
 	row[quirev1.AdoptBucketRequest, quirev1.AdoptBucketResponse](TypeAdoptBucketRequest, Traits{Class: Interruptible, Feature: feature.Tiering}),
 )

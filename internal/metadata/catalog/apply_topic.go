@@ -211,6 +211,7 @@ func (c AlterTopic) apply(s *State) (Result, error) {
 		return Result{}, err
 	}
 	next := *t
+	next.Deferred = t.Deferred.after(t.Settings, c.Settings)
 	next.Settings, next.Token, next.Version = c.Settings, c.Token, t.Version+1
 	s.put(&next)
 	return Result{Topic: &next}, nil

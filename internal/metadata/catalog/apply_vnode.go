@@ -49,6 +49,7 @@ func (c SplitVnode) apply(s *State) (Result, error) {
 func (s *State) splitOffChild() *State {
 	child := empty()
 	child.vnode = s.child()
+	child.site.Mode = s.site.Mode
 	s.depth++
 	child.depth, child.namespaces, child.losses = s.depth, s.namespaces, slices.Clip(s.losses)
 	child.tombstones, child.tombstonesByID, child.deletions = slices.Clip(s.tombstones), maps.Clone(s.tombstonesByID), s.deletions

@@ -128,7 +128,7 @@ func minCommandVersion(c Command) uint32 {
 		return c.Bucket.minVersion()
 	case BeginUpload, CommitUpload, ReleaseReplicas, DateObjects, ForgetObjects:
 		return 9
-	case NoteTimes, rewriteCommand:
+	case NoteTimes, rewriteCommand, PutSite, NoteWriteMode:
 		return 11
 	case RaiseFloors:
 		return 8
@@ -248,6 +248,10 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_NoteTimes{NoteTimes: noteTimesToPB(c)}
 	case rewriteCommand:
 		c.encode(m)
+	case PutSite:
+		m.Command = &pb.Command_PutSite{PutSite: &pb.PutSite{Site: siteToPB(c.Site), Before: idBytes(c.Before)}}
+	case NoteWriteMode:
+		m.Command = &pb.Command_NoteWriteMode{NoteWriteMode: &pb.NoteWriteMode{Vnode: uint32(c.Vnode), Mode: uint64(c.Mode)}}
 	case PinLevel:
 		m.Command = &pb.Command_PinLevel{PinLevel: &pb.PinLevel{Level: uint32(c.Level)}}
 	case ForgetNode:
@@ -375,6 +379,10 @@ func commandFromPB(m *pb.Command) (Command, error) {
 		c = d.noteTimes(m.NoteTimes)
 	case *pb.Command_SkipEpochs:
 		c = SkipEpochs{Topic: d.id(m.SkipEpochs.Topic), Token: d.id(m.SkipEpochs.Token)}
+	case *pb.Command_PutSite:
+		c = PutSite{d.site(m.PutSite.Site), d.id(m.PutSite.Before)}
+	case *pb.Command_NoteWriteMode:
+		c = NoteWriteMode{Vnode(m.NoteWriteMode.Vnode), WriteMode(m.NoteWriteMode.Mode)}
 	case *pb.Command_PinLevel:
 		c = PinLevel{Level: feature.Level(m.PinLevel.Level)}
 	case *pb.Command_ForgetNode:

@@ -81,6 +81,8 @@ func commands() []Command {
 		NoteSwept{identity(1), 2, 3, 4},
 		ClearErasures{identity(1), 2, 3},
 		FinishErasures{identity(1), 2},
+		PutSite{Site{1, 2, true, true, "name", identity(3), true, identity(4)}, identity(5)},
+		NoteWriteMode{1, 2},
 	}
 }
 

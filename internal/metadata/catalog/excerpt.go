@@ -28,7 +28,7 @@ func (c *Catalog) Excerpt(topics []*Topic) *State {
 // known to be deleted. The topics may be from a different point in time; the ID counters are raised above all
 // IDs that they use.
 //
-// The copy omits retired segments, retired objects, unfinished replacements and access entries.
+// The copy omits retired segments, retired objects, unfinished replacements, the Site and access entries.
 // Excerpts leave the cluster, and the access
 // entries contain the private key of its certificate authority. It also omits time summaries, which a restored
 // cluster computes again. They can be ten times as large as the rest, and an older `quire backup` could not read them.
@@ -36,7 +36,7 @@ func (s *State) Excerpt(topics []*Topic) *State {
 	e := *s
 	e.byID, e.byName, e.rangeTopics = map[ident.TopicID]*Topic{}, map[Name]*Topic{}, map[ident.RangeID]ident.TopicID{}
 	e.access, e.accessToken = AccessList{}, ident.Incarnation{}
-	e.bucket = s.bucket.exported()
+	e.bucket, e.site = s.bucket.exported(), Site{}
 	e.ordered, e.retired = nil, map[retiredCopy]ident.TopicID{}
 	e.retiredObjects = map[ObjectID]RetiredObject{}
 	e.tombstones, e.tombstonesByID = slices.Clone(s.tombstones), maps.Clone(s.tombstonesByID)

@@ -51,6 +51,8 @@ func (c *Catalog) Route(cmd Command) Vnode {
 		return cmd.Vnode
 	case SplitVnode:
 		return cmd.Child.Parent()
+	case NoteWriteMode:
+		return cmd.Vnode
 	case NoteLoss:
 		return cmd.Vnode
 	case ConfirmRetired:
@@ -92,7 +94,7 @@ func (c *Catalog) Admit(cmd Command) error {
 }
 
 // Due returns the next command that a vnode (catalog shard) must apply to catch up with the root vnode, or nil
-// if there is none. It first returns commands that record lost nodes (C4), and then a split that the root has
+// if there is none. It first returns commands that record lost nodes (C4) and the write mode, and then a split that the root has
 // scheduled for the vnode (C3). Any node may propose the command, any number of times.
 func (c *Catalog) Due(v Vnode) Command {
 	s, losses := c.State(v), c.Root().losses
@@ -100,6 +102,8 @@ func (c *Catalog) Due(v Vnode) Command {
 	case s == nil:
 	case len(s.losses) < len(losses):
 		return NoteLoss{Vnode: v, Before: uint32(len(s.losses)), Loss: losses[len(s.losses)]}
+	case s.site.Mode < c.Root().site.Mode:
+		return NoteWriteMode{v, c.Root().site.Mode}
 	case c.Table().Has(s.child()):
 		return SplitVnode{Child: s.child()}
 	}

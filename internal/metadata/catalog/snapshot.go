@@ -32,6 +32,9 @@ func (s *State) minVersion() uint32 {
 	if s.hasExpiredTombstones() || s.bucket.minVersion() == 10 {
 		version = 10
 	}
+	if s.site != (Site{}) {
+		version = 11
+	}
 	for _, t := range s.ordered {
 		if slices.ContainsFunc(t.Ranges, (*Range).hasSkippedEpochs) {
 			version = max(version, 9)
@@ -39,7 +42,7 @@ func (s *State) minVersion() uint32 {
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.Floor != Floor{} }) {
 			version = max(version, 8)
 		}
-		if t.hasTimes() || t.LastErasure() > 0 || slices.ContainsFunc(t.Ranges, (*Range).needsVersion11) {
+		if t.hasTimes() || t.Deferred != (Deferred{}) || t.LastErasure() > 0 || slices.ContainsFunc(t.Ranges, (*Range).needsVersion11) {
 			version = max(version, 11)
 		}
 		if _, listed := s.namespace(t.Name); !listed {
@@ -64,7 +67,7 @@ func (s *State) snapshot(version uint32) iter.Seq[[]byte] {
 	// A shallow copy is enough: topics, nodes and access entries are immutable, and the shared slices are only
 	// appended to or resliced from the front.
 	view := &State{
-		vnode: s.vnode, depth: s.depth, table: s.table, losses: s.losses, bucket: s.bucket, pinnedLevel: s.pinnedLevel,
+		vnode: s.vnode, depth: s.depth, table: s.table, losses: s.losses, bucket: s.bucket, pinnedLevel: s.pinnedLevel, site: s.site,
 		cluster: s.cluster, nodes: s.nodes, access: s.access, accessToken: s.accessToken, rebalance: s.rebalance, namespaces: s.namespaces, ordered: slices.Clone(s.ordered), tombstones: s.tombstones,
 		deletions: s.deletions, nextRange: s.nextRange, nextSegment: s.nextSegment,
 	}
@@ -162,7 +165,7 @@ func (s *State) headerItem(version uint32) *pb.SnapshotItem {
 		Version: version, NextRange: uint64(s.nextRange), NextSegment: uint64(s.nextSegment),
 		Deletions: s.deletions, Cluster: idBytes(s.cluster), Rebalance: uint64(s.rebalance), Access: idBytes(s.accessToken),
 		Vnode: uint32(s.vnode), Depth: uint32(s.depth), Table: numbers[uint32](s.table), Bucket: bucketToPB(s.bucket),
-		PinnedLevel: uint32(s.pinnedLevel),
+		PinnedLevel: uint32(s.pinnedLevel), Site: siteToPB(s.site),
 	}
 	losses, _ := s.splitLosses()
 	for _, l := range losses {

@@ -17,6 +17,7 @@ type State struct {
 	// losses lists the lost nodes in the order in which the root recorded them. It is empty while the catalog
 	// is unsharded.
 	losses []Loss
+	site   Site
 
 	// The following fields hold cluster-wide metadata, and are set only in the root vnode (catalog shard).
 	table      Table
@@ -77,7 +78,12 @@ func empty() *State {
 
 // Apply applies a command. An error is a *status.Error or wraps ErrConflict or ErrMalformed, and leaves the
 // state unchanged.
-func (s *State) Apply(c Command) (Result, error) { return c.apply(s) }
+func (s *State) Apply(c Command) (Result, error) {
+	if s.site.Mode.ReadOnly() && needsWritable(c) {
+		return Result{}, ErrReadOnly
+	}
+	return c.apply(s)
+}
 
 // Len returns the number of topics.
 func (s *State) Len() int { return len(s.ordered) }

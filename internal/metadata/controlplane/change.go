@@ -17,6 +17,8 @@ type Change struct {
 	Nodes bool
 	// Rebalance is set if an operator has requested a rebalance.
 	Rebalance bool
+	// Site is set if the write mode may have changed.
+	Site bool
 	// All is set if anything may have changed, for example after a snapshot was installed.
 	All bool
 }
@@ -28,6 +30,8 @@ func changeBy(cmd catalog.Command, r catalog.Result) Change {
 	case catalog.DeleteTopic:
 		c.Topic = cmd.Topic
 	case catalog.ConfirmRetired, catalog.AddVnodes, catalog.PutBucket, catalog.DateObjects, catalog.ForgetObjects:
+	case catalog.PutSite, catalog.NoteWriteMode:
+		c.Site = true
 	case catalog.SplitVnode:
 		c.Retired = true // some segments awaiting deletion have moved to the new vnode
 	case catalog.RemoveNode:

@@ -63,6 +63,15 @@ func (c *Control) ViewRoot(f func(*catalog.State)) {
 	c.View(func(all *catalog.Catalog) { f(all.Root()) })
 }
 
+// WriteMode returns the newest mode that any local vnode has. It costs one atomic load.
+func (c *Control) WriteMode() catalog.WriteMode { return catalog.WriteMode(c.shards.mode.Load()) }
+
+// Site returns the root vnode's record of the site.
+func (c *Control) Site() (site catalog.Site) {
+	c.ViewRoot(func(s *catalog.State) { site = s.Site() })
+	return site
+}
+
 // Nodes returns all nodes in the catalog, including lost ones.
 func (c *Control) Nodes() (list []*catalog.Node) {
 	c.ViewRoot(func(s *catalog.State) { list = s.Nodes() })

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
@@ -18,6 +19,8 @@ type shards struct {
 	catalog *catalog.Catalog
 	recent  recentChanges
 	changed func(Change)
+	// mode is the newest write mode in catalog. It is written under mu, so it is never older than what a reader has seen.
+	mode atomic.Uint64
 }
 
 func (s *shards) machine(id multiraft.GroupID) Machine { return machine{s, VnodeOf(id)} }
@@ -30,6 +33,7 @@ func (s *shards) replace(apply func(*catalog.Catalog) Change) Change {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.catalog = draft
+	s.publishMode()
 	s.recent.add(change)
 	return change
 }
@@ -39,9 +43,14 @@ func (s *shards) update(apply func(*catalog.Catalog) Change) Change {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change := apply(s.catalog)
+	if change.Site {
+		s.publishMode()
+	}
 	s.recent.add(change)
 	return change
 }
+
+func (s *shards) publishMode() { s.mode.Store(uint64(s.catalog.WriteMode())) }
 
 func (s *shards) set(state *catalog.State) {
 	s.replace(func(c *catalog.Catalog) Change {

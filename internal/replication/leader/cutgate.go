@@ -10,6 +10,13 @@ import (
 type Gate interface {
 	// Closed reports whether appends must wait. If so, the driver calls OnGateOpen once they may continue.
 	Closed() bool
+	// ReadOnly reports whether appends must be rejected instead.
+	ReadOnly() bool
+}
+
+// isStopped reports whether a is rejected because the cluster is read-only. An append that was acknowledged before it committed is not.
+func (r *Leader) isStopped(a *Append) bool {
+	return r.cfg.Gate != nil && r.cfg.Gate.ReadOnly() && !a.acked
 }
 
 // passesGate reports whether appends may go to the log. Once it has returned false, it does so until OnGateOpen, so that

@@ -3,11 +3,14 @@ package leader
 import (
 	"testing"
 
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 )
 
-type fakeGate struct{ closed bool }
+type fakeGate struct{ closed, readOnly bool }
+
+func (g *fakeGate) ReadOnly() bool { return g.readOnly }
 
 func (g *fakeGate) Closed() bool { return g.closed }
 
@@ -62,5 +65,29 @@ func TestCutAwaitsEarlyAcknowledgements(t *testing.T) {
 	}
 	if want := (Position{1, w.tail.End}); end != want {
 		t.Errorf("the cut ends at %v, want %v", end, want)
+	}
+}
+
+func TestReadOnlyRejectsReturnedAppendUnlessAcknowledged(t *testing.T) {
+	for _, early := range []bool{false, true} {
+		r, w := serve(t, catalog.Log)
+		w.settle(r, quorum.Committed)
+		if early {
+			w.topic.Settings.Ack = catalog.AckPrimary
+		}
+		b := batch.NewBuilder(batch.Options{})
+		_ = b.Add(&batch.Record{})
+		a, _ := Accept(w.topic, false, b.Finish(), w.Elapsed(), func(Result, error) {})
+		if err := r.Append(a); err != nil {
+			t.Fatal(err)
+		}
+		r.Completions()
+		r.cfg.Gate = &fakeGate{readOnly: true}
+		r.OnStateChange(quorum.Frozen, 0)
+		w.settle(r, quorum.Returned)
+		r.OnStateChange(quorum.Serving, 0)
+		if done := w.settle(r, quorum.Committed); len(done) != 1 || catalog.IsReadOnly(done[0].Err) == early {
+			t.Errorf("acknowledged early=%t: got %+v", early, done)
+		}
 	}
 }

@@ -3,6 +3,7 @@ package leader
 import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/timeofday"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 )
 
@@ -89,6 +90,10 @@ func (r *Leader) submitQueued() {
 		return
 	}
 	for _, a := range r.drainQueue() {
+		if r.isStopped(&a) {
+			r.complete(&a, Result{}, catalog.ErrReadOnly)
+			continue
+		}
 		if r.open && r.tryAppend(&a) {
 			continue
 		}

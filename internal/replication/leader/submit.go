@@ -6,6 +6,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
@@ -44,6 +45,9 @@ func (r *Leader) AppendForwarded(a Append) error {
 var ErrNotLeader = status.New(status.Unavailable, "this broker is not the leader of the range")
 
 func (r *Leader) submit(a Append) error {
+	if r.isStopped(&a) {
+		return catalog.ErrReadOnly
+	}
 	a.AssignTo(r.cfg.KeyRange)
 	if err := r.cfg.Env.Room(a.AppendedBytes()); err != nil {
 		return err

@@ -38,6 +38,7 @@ type Backend struct {
 	// Backups returns the backend for one session, which keeps state between the requests of a backup.
 	Backups      func() BackupBackend
 	Bucket       BucketBackend
+	Site         SiteBackend
 	RedisStreams redisstreams.Broker
 }
 

@@ -40,6 +40,7 @@ import (
 // testBroker is a broker with authentication, an audit log and real servers on in-memory connections. It must run in a
 // synctest bubble, because it derives charges from the time that a client would have to wait.
 type testBroker struct {
+	site                api.SiteBackend
 	t                   *testing.T
 	admin               *api.Session
 	service             *api.Service
@@ -69,6 +70,7 @@ func startBroker(t *testing.T) *testBroker {
 	audit, err := authz.OpenAudit(path, time.Now, log)
 	check(t, err)
 	b := &testBroker{t: t, native: newPipeListener(), http: newPipeListener(), redis: newPipeListener(), kafka: newPipeListener()}
+	b.site = n.Switch
 	b.auditFile, err = os.Open(path)
 	check(t, err)
 	t.Cleanup(func() { _ = b.auditFile.Close() })

@@ -133,6 +133,10 @@ func operations() []operation {
 		{name: "delete orphans", needs: api.MayAdminister, audit: "delete orphaned objects", frame: wire.TypeCheckBucketRequest, message: &quirev1.CheckBucketRequest{DeleteOrphans: true}},
 		{name: "adopt bucket", needs: api.MayAdminister, audit: "adopt objects", frame: wire.TypeAdoptBucketRequest, message: &quirev1.AdoptBucketRequest{}},
 		{name: "erase", needs: api.MayAdminister, audit: "erase deleted data", frame: wire.TypeEraseRequest, message: &quirev1.EraseRequest{WaitMs: 1}, route: "POST /v1/cluster/erase?wait=1ms"},
+		{name: "describe read-only", needs: api.MayMonitor, frame: wire.TypeReadOnlyRequest, message: &quirev1.ReadOnlyRequest{}, route: "GET /v1/cluster/read-only"},
+		{name: "turn read-only on", needs: api.MayAdminister, audit: "turn read-only on", frame: wire.TypeReadOnlyRequest, message: &quirev1.ReadOnlyRequest{ReadOnly: new(true)}, route: "POST /v1/cluster/read-only/on"},
+		{name: "turn read-only off", needs: api.MayAdminister, audit: "turn read-only off", frame: wire.TypeReadOnlyRequest, message: &quirev1.ReadOnlyRequest{ReadOnly: new(false)}, route: "POST /v1/cluster/read-only/off"},
+		{name: "force read-only off", needs: api.MayAdminister, audit: "force read-only off", frame: wire.TypeReadOnlyRequest, message: &quirev1.ReadOnlyRequest{ReadOnly: new(false), Force: true}, route: "POST /v1/cluster/read-only/force-off"},
 	}
 }
 
@@ -189,6 +193,10 @@ func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
 						continue
 					}
 					got := b.outcome(code)
+					if op.frame == wire.TypeReadOnlyRequest { // the next case creates an identity
+						_, err := b.site.ReadOnly(t.Context(), &quirev1.ReadOnlyRequest{ReadOnly: new(false)})
+						check(t, err)
+					}
 					if server.name == "redis" && who.right == "write" && op.name == "join group" {
 						continue // released versions let writers create the groups of Redis streams
 					}

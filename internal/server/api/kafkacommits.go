@@ -26,6 +26,8 @@ type KafkaCommittedOffset struct {
 	Offset    int64
 	Metadata  string
 	Err       error
+	// Epoch, if positive, is the leader epoch of the last consumed record. Commit checks it, and does not store it.
+	Epoch int32
 }
 
 func (t *KafkaCommitted) fail(err error) {
@@ -36,7 +38,7 @@ func (t *KafkaCommitted) fail(err error) {
 
 // admitOffsets returns the valid partitions of a topic on which the client has the permission p, or nil if there are none. It sets
 // the errors of the others.
-func (g KafkaGroup) admitOffsets(p Permission, t *KafkaCommitted) *peerpb.KafkaOffsets {
+func (g KafkaGroup) admitOffsets(p Permission, t *KafkaCommitted, member bool) *peerpb.KafkaOffsets {
 	if strings.Contains(t.Topic, "/") {
 		t.fail(status.New(status.InvalidName, "a Kafka group can read only the default namespace of its tenant, not %q", t.Topic))
 		return nil
@@ -65,6 +67,9 @@ func (g KafkaGroup) admitOffsets(p Permission, t *KafkaCommitted) *peerpb.KafkaO
 				Reason: fmt.Sprintf("the metadata of an offset must be at most %d bytes, got %d", kafkagroup.MaxOffsetMetadata, len(o.Metadata)),
 			}
 		default:
+			if o.Err = checkCommitEpoch(topic, o, member); o.Err != nil {
+				continue
+			}
 			valid.Offsets = append(valid.Offsets, &peerpb.KafkaOffset{Partition: o.Partition, Offset: o.Offset, Metadata: []byte(o.Metadata)})
 		}
 	}
@@ -79,7 +84,7 @@ func (g KafkaGroup) Commit(ctx context.Context, c KafkaCaller, stamp KafkaStamp,
 	m := g.request(peerpb.KafkaGroupRequest_OP_COMMIT, c)
 	m.Connected, m.Sequence = int64(stamp.Connected), stamp.Sequence
 	for i := range topics {
-		if valid := g.admitOffsets(MayShare, &topics[i]); valid != nil {
+		if valid := g.admitOffsets(MayShare, &topics[i], c.Member != ""); valid != nil {
 			m.Topics = append(m.Topics, valid)
 		}
 	}
@@ -109,7 +114,7 @@ func (g KafkaGroup) DeleteOffsets(ctx context.Context, topics []KafkaCommitted) 
 	m := g.request(peerpb.KafkaGroupRequest_OP_DELETE_OFFSETS, KafkaCaller{})
 	var sent []*KafkaCommitted
 	for i := range topics {
-		if valid := g.admitOffsets(MayManage, &topics[i]); valid != nil {
+		if valid := g.admitOffsets(MayManage, &topics[i], false); valid != nil {
 			m.Topics, sent = append(m.Topics, valid), append(sent, &topics[i])
 		}
 	}

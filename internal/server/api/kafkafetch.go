@@ -26,6 +26,8 @@ type KafkaRead struct {
 	Partition int32
 	Offset    int64
 	MaxBytes  int
+	// CurrentEpoch, if positive, must be the partition's leader epoch.
+	CurrentEpoch int32
 	// Err, if not nil, is the result. Like any other error, it ends the fetch's wait.
 	Err error
 }
@@ -60,7 +62,7 @@ func (f *KafkaFetcher) Fetch(ctx context.Context, req KafkaFetch) (results []Kaf
 		if p.Err = q.Err; p.Err != nil {
 			continue
 		}
-		if p.Partition, p.Err = finder.find(q.Topic, q.Partition); p.Err == nil {
+		if p.Partition, p.Err = finder.findInEpoch(q.Topic, q.Partition, q.CurrentEpoch); p.Err == nil {
 			p.Next, p.MaxBytes, p.NoZstd, p.Err = q.Offset, q.MaxBytes, req.NoZstd, throttle()
 		}
 	}

@@ -36,6 +36,8 @@ type KafkaOffsetQuery struct {
 	Topic     string
 	Partition int32
 	Time      int64
+	// CurrentEpoch, if positive, must be the partition's leader epoch.
+	CurrentEpoch int32
 }
 
 // searches reports whether the query depends on the contents of records.
@@ -45,16 +47,33 @@ func (q *KafkaOffsetQuery) searches() bool { return q.Time >= 0 || q.Time == Kaf
 type KafkaOffset struct {
 	// Offset and Time belong to the record, and are -1 if there is none. For a bound, Time is -1.
 	Offset, Time int64
-	Err          error
+	// Epoch is the leader epoch of the offset, or KafkaNoEpoch.
+	Epoch int32
+	Err   error
 }
 
 // ListOffsets returns one result for each query. It takes into account all records that were acknowledged before the call.
 // A search by time reads records, and so needs the permission to read. It is exact, or else fails with unavailable.
 func (k Kafka) ListOffsets(ctx context.Context, queries []KafkaOffsetQuery) []KafkaOffset {
-	results, parts := make([]KafkaOffset, len(queries)), make([]topics.Partition, len(queries))
-	describer, reader := k.finder(MayDescribe), k.finder(MayRead)
 	ctx, stop := context.WithTimeoutCause(ctx, seekTimeout, errSeekTimeout)
 	defer stop()
+	results, parts := k.syncPartitions(ctx, queries)
+	for i, q := range queries {
+		res := &results[i]
+		if res.Err == nil {
+			*res = k.offsetAt(ctx, parts[i], &q)
+		}
+		if res.Offset >= 0 {
+			res.Epoch = parts[i].EpochAt(res.Offset)
+		}
+	}
+	return results
+}
+
+// syncPartitions opens the partition of each query, and confirms its end if the query depends on it. The results have only errors.
+func (k Kafka) syncPartitions(ctx context.Context, queries []KafkaOffsetQuery) ([]KafkaOffset, []topics.Partition) {
+	results, parts := make([]KafkaOffset, len(queries)), make([]topics.Partition, len(queries))
+	describer, reader := k.finder(MayDescribe), k.finder(MayRead)
 	syncing, cancel := context.WithTimeoutCause(ctx, topics.LeaderReadTimeout, leader.ErrNoLeader)
 	defer cancel()
 	var asked errgroup.Group
@@ -64,8 +83,8 @@ func (k Kafka) ListOffsets(ctx context.Context, queries []KafkaOffsetQuery) []Ka
 		if q.searches() {
 			finder = reader
 		}
-		res.Offset, res.Time = -1, -1
-		if parts[i], res.Err = finder.find(q.Topic, q.Partition); res.Err == nil && q.Time != KafkaEarliest {
+		res.Offset, res.Time, res.Epoch = -1, -1, KafkaNoEpoch
+		if parts[i], res.Err = finder.findInEpoch(q.Topic, q.Partition, q.CurrentEpoch); res.Err == nil && q.Time != KafkaEarliest {
 			asked.Go(func() error {
 				res.Err = parts[i].Sync(syncing)
 				return nil
@@ -73,12 +92,7 @@ func (k Kafka) ListOffsets(ctx context.Context, queries []KafkaOffsetQuery) []Ka
 		}
 	}
 	_ = asked.Wait() // the goroutines always return nil
-	for i, q := range queries {
-		if results[i].Err == nil {
-			results[i] = k.offsetAt(ctx, parts[i], &q)
-		}
-	}
-	return results
+	return results, parts
 }
 
 func (k Kafka) offsetAt(ctx context.Context, p topics.Partition, q *KafkaOffsetQuery) KafkaOffset {
@@ -89,7 +103,7 @@ func (k Kafka) offsetAt(ctx context.Context, p topics.Partition, q *KafkaOffsetQ
 	case q.Time == KafkaEarliest:
 		return KafkaOffset{Offset: start, Time: -1}
 	case !q.searches():
-		return KafkaOffset{-1, -1, invalid("the time must be at least %d, got %d", KafkaHighestTime, q.Time)}
+		return KafkaOffset{-1, -1, KafkaNoEpoch, invalid("the time must be at least %d, got %d", KafkaHighestTime, q.Time)}
 	}
 	var match logreader.TimeMatch
 	err := k.throttle(ctx, Read)
@@ -101,7 +115,7 @@ func (k Kafka) offsetAt(ctx context.Context, p topics.Partition, q *KafkaOffsetQ
 		match, err = p.SeekRecordTime(ctx, ident.Timestamp(min(q.Time, math.MaxInt64/1000)*1000))
 	}
 	if err != nil || match.Offset < 0 {
-		return KafkaOffset{-1, -1, err}
+		return KafkaOffset{-1, -1, KafkaNoEpoch, err}
 	}
 	return KafkaOffset{Offset: match.Offset, Time: time.UnixMicro(int64(match.Time)).UnixMilli()}
 }

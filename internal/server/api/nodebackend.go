@@ -30,7 +30,7 @@ func NodeBackend(b *node.Broker) Backend {
 		Writer:       b.Topics,
 		Producers:    b.Topics.Sessions(),
 		Keys:         b.Keys,
-		Coordinator:  b.Coordinator,
+		Coordinator:  writableCoordinator{b.Coordinator, b.Topics.ReadOnly},
 		Tenants:      b.Tenants,
 		Topics:       b.Topics.Admin(),
 		Health:       b.Health,
@@ -38,6 +38,7 @@ func NodeBackend(b *node.Broker) Backend {
 		Vnodes:       b.Vnodes,
 		Backups:      func() BackupBackend { return b.Backups.NewSession() },
 		Bucket:       b.Bucket,
+		Site:         b.Switch,
 		RedisStreams: b.Streams,
 	}
 }

@@ -83,6 +83,7 @@ var Operations = []*Operation{
 		},
 	}),
 	checkBucket, deleteOrphans, AdoptBucket,
+	describeReadOnly, startReadOnly, endReadOnly, forceEndReadOnly,
 }
 
 // The operations on topics.

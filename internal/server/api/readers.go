@@ -16,7 +16,7 @@ var (
 		Route: "PATCH /v1/topics/{topic}/queues/{queue}", Summary: "Change queue settings: max_attempts, order, backoff, max_backoff, max_rate, max_concurrency",
 	}, handler[*quirev1.AlterQueueRequest]{
 		target: func(m *quirev1.AlterQueueRequest) *string { return &m.Topic },
-		run:    toCoordinator[*quirev1.AlterQueueRequest],
+		run:    alterQueue,
 	})
 	ResetGroup = bind(Operation{
 		Permission: MayManage, Audit: "reset group",
@@ -54,6 +54,16 @@ var (
 // toCoordinator is the handler.run function of an operation that the coordinator of a group or queue performs.
 func toCoordinator[Req wire.Message](ctx context.Context, s *Session, req Req) (wire.Message, error) {
 	return coordinate[wire.Message](ctx, s, req)
+}
+
+// alterQueue is the handler of AlterQueue. Workers cannot tell a restored job from a record, so restoring needs the permission to write one.
+func alterQueue(ctx context.Context, s *Session, m *quirev1.AlterQueueRequest) (wire.Message, error) {
+	if len(m.RestoredJobs) > 0 {
+		if err := s.resolve(MayWrite, &m.Topic); err != nil {
+			return nil, err
+		}
+	}
+	return toCoordinator(ctx, s, m)
 }
 
 // pauseOperation returns the operation that pauses or resumes a group or a queue. The kind is "group" or "queue".

@@ -107,7 +107,7 @@ func (d *daemon) openHTTP(authenticator) error {
 		// If the native server is local only, so is the HTTP API. Other hosts can still read the metrics.
 		Local: local,
 		Hosts: hosts, Origins: d.cfg.HTTPOrigins, Console: console.Files,
-		Ready: d.ready, InSync: d.inSyncProbe(),
+		Ready: d.ready, InSync: d.inSyncProbe(), Active: d.broker.CheckActive,
 	}
 	if d.authRequired {
 		cfg.Local, cfg.TLS, cfg.Throttle = false, d.certs.Config(), d.guard.Throttle()

@@ -124,6 +124,9 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	if err == nil && s.inSync != nil && r.URL.Query().Has("in-sync") {
 		err = s.inSync(r.URL.Query().Get("in-sync"))
 	}
+	if err == nil && s.active != nil && !r.URL.Query().Has("in-sync") {
+		err = s.active()
+	}
 	if s.draining.Load() {
 		err = errDraining
 	}

@@ -59,6 +59,8 @@ type Config struct {
 	Ready func() error
 	// InSync is the additional check behind /readyz?in-sync=SCOPE. If it is nil, there is none.
 	InSync func(scope string) error
+	// Active, if not nil, is the additional check behind /readyz without that parameter. Restarts wait for in-sync, so they work without it.
+	Active func() error
 	// Metrics is the source of /metrics.
 	Metrics prometheus.Gatherer
 	// Log receives messages for operators. If it is nil, they are discarded.
@@ -93,6 +95,7 @@ type Config struct {
 type Server struct {
 	service     *api.Service
 	ready       func() error
+	active      func() error
 	inSync      func(scope string) error
 	log         *slog.Logger
 	browsers    *browserGuard
@@ -142,7 +145,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		ready: cfg.Ready, service: cfg.Service, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
 		memory: membudget.NewSemaphore(cfg.MemoryBytes), deliveries: membudget.NewSemaphore(cfg.MemoryBytes / 2), local: cfg.Local, stall: cfg.Stall,
-		metrics: newMetrics(), tls: cfg.TLS, throttle: cfg.Throttle, inSync: cfg.InSync,
+		metrics: newMetrics(), tls: cfg.TLS, throttle: cfg.Throttle, inSync: cfg.InSync, active: cfg.Active,
 	}
 	if s.console, err = newConsoleFiles(cfg.Console); err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/kafkaconfig"
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/record"
 )
 
@@ -35,4 +36,13 @@ func (c *configChange) dropStoredConfigs(settings map[string]string) {
 		limit = min(max(c.after.own.Int(kafkaconfig.MaxMessageBytes), 1), record.MaxValueBound)
 	}
 	settings["max-value-bytes"] = strconv.FormatInt(limit, 10)
+}
+
+// visibleEpoch hides a leader epoch until all nodes have them. franz-go ignores metadata without an epoch once it has seen one, and
+// would miss the changes of leader that older nodes report.
+func (k *call) visibleEpoch(epoch int32) int32 {
+	if !k.session.Kafka().Supports(feature.RestoreCounts) {
+		return api.KafkaNoEpoch
+	}
+	return epoch
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -67,6 +68,10 @@ func (c *errorCodes) of(err error) *kerr.Error {
 		return kerr.InvalidProducerEpoch
 	}
 	switch {
+	case errors.Is(err, api.ErrKafkaEpochFenced):
+		return kerr.FencedLeaderEpoch
+	case errors.Is(err, api.ErrKafkaEpochUnknown):
+		return kerr.UnknownLeaderEpoch
 	case isTransient(err):
 		return c.transient
 	case code == status.Quota, code == status.LimitReached, code == status.NotSupported, code == status.TooFewZones:
@@ -99,7 +104,7 @@ func (k *call) errorCode(err error) int16 {
 	code := cmp.Or(k.row.codes, topicCodes).of(err)
 	k.srv.metrics.errors.WithLabelValues(k.row.key.Name(), code.Message).Inc()
 	switch code {
-	case kerr.UnknownServerError, kerr.PolicyViolation, kerr.InvalidTopicException, kerr.InvalidRecord, kerr.MessageTooLarge,
+	case kerr.UnknownServerError, kerr.PolicyViolation, kerr.InvalidTopicException, kerr.InvalidRecord, kerr.MessageTooLarge, kerr.UnknownLeaderEpoch,
 		kerr.UnsupportedVersion, kerr.UnsupportedForMessageFormat, kerr.SaslAuthenticationFailed, kerr.TransactionalIDAuthorizationFailed:
 		k.srv.warn("rejected a kafka request", "request", k.row.key.Name(), "client", k.clientAddress(), "error", err)
 	}

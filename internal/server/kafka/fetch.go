@@ -58,6 +58,7 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 		}
 		for _, p := range t.Partitions {
 			read.Partition, read.Offset, read.MaxBytes = p.Partition, p.FetchOffset, int(p.PartitionMaxBytes)
+			read.CurrentEpoch = p.CurrentLeaderEpoch
 			q.Partitions = append(q.Partitions, read)
 		}
 	}
@@ -130,7 +131,9 @@ func heldBytes(results []api.KafkaFetched) (n int) {
 func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, req *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition, res *api.KafkaFetched) {
 	r, partition, maxBytes := k.fetched, p.Partition, int(min(p.PartitionMaxBytes, req.MaxBytes))
 	had, start, err := len(r.chunks), len(*k.buffer), res.Err
-	for _, s := range res.Slices {
+	for i := range res.Slices {
+		s := &res.Slices[i]
+		s.Epoch = k.visibleEpoch(s.Epoch)
 		var stored []byte
 		if *k.buffer, stored, err = s.Append(*k.buffer, maxBytes); err != nil {
 			err = status.New(status.DataCorrupt, "partition %d at offset %d: %w", partition, s.Offset, err)

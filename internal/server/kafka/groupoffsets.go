@@ -28,7 +28,8 @@ func offsetCommit(k *call, req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommi
 	for i, t := range req.Topics {
 		topics[i].Topic = t.Topic
 		for _, p := range t.Partitions {
-			topics[i].Partitions = append(topics[i].Partitions, api.KafkaCommittedOffset{Partition: p.Partition, Offset: p.Offset, Metadata: orEmpty(p.Metadata)})
+			topics[i].Partitions = append(topics[i].Partitions,
+				api.KafkaCommittedOffset{Partition: p.Partition, Offset: p.Offset, Epoch: p.LeaderEpoch, Metadata: orEmpty(p.Metadata)})
 		}
 	}
 	k.conn.commits.Sequence++
@@ -116,6 +117,7 @@ func fetchOffsets(k *call, req *kmsg.OffsetFetchRequestGroup, err error) kmsg.Of
 	for _, t := range topics {
 		topic := kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
+			// sarama would repeat an epoch in all later commits, which would then look like those of lost records.
 			topic.Partitions = append(topic.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition{
 				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: -1, Metadata: new(p.Metadata), ErrorCode: k.partitionCode(req.Group, p.Err, out.ErrorCode),
 			})

@@ -27,14 +27,15 @@ func listOffsets(k *call, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsRe
 			out.Default()
 			out.Partition, out.Offset, out.Timestamp = p.Partition, -1, -1
 			if out.ErrorCode = k.errorCode(checkOffsetQuery(req.Version, p.Timestamp, mentions[partition{t.Topic, p.Partition}])); out.ErrorCode == 0 {
-				queries, pending = append(queries, api.KafkaOffsetQuery{Topic: t.Topic, Partition: p.Partition, Time: p.Timestamp}), append(pending, out)
+				q := api.KafkaOffsetQuery{Topic: t.Topic, Partition: p.Partition, Time: p.Timestamp, CurrentEpoch: p.CurrentLeaderEpoch}
+				queries, pending = append(queries, q), append(pending, out)
 			}
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
 	for i, res := range k.session.Kafka().ListOffsets(k.ctx, queries) {
 		out := pending[i]
-		out.Offset, out.Timestamp, out.ErrorCode = res.Offset, res.Time, k.errorCode(res.Err)
+		out.Offset, out.Timestamp, out.LeaderEpoch, out.ErrorCode = res.Offset, res.Time, k.visibleEpoch(res.Epoch), k.errorCode(res.Err)
 		if req.Version == 0 && res.Offset >= 0 {
 			out.OldStyleOffsets = []int64{res.Offset}
 		}

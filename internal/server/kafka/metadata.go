@@ -51,7 +51,7 @@ func metadata(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) e
 		return err
 	}
 	for i := range topics {
-		resp.Topics = append(resp.Topics, topicMetadata(&topics[i]))
+		resp.Topics = append(resp.Topics, topicMetadata(k, &topics[i]))
 	}
 	for i := 0; req.IncludeTopicAuthorizedOperations && i < len(resp.Topics); i++ {
 		if t := &resp.Topics[i]; t.Topic != nil {
@@ -159,13 +159,14 @@ func autoCreate(k *call, name string) (api.KafkaTopic, error) {
 	return k.session.Kafka().Topic(name)
 }
 
-func topicMetadata(t *api.KafkaTopic) kmsg.MetadataResponseTopic {
+func topicMetadata(k *call, t *api.KafkaTopic) kmsg.MetadataResponseTopic {
 	out := kmsg.NewMetadataResponseTopic()
 	out.Topic, out.TopicID = &t.Name, t.ID
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i, p := range t.Partitions {
-		// Without an epoch, clients do not check for truncation, which cannot happen to acknowledged records.
-		out.Partitions[i] = kmsg.MetadataResponseTopicPartition{Partition: int32(i), Leader: p.Leader, LeaderEpoch: -1, Replicas: p.Replicas, ISR: p.InSync}
+		out.Partitions[i] = kmsg.MetadataResponseTopicPartition{
+			Partition: int32(i), Leader: p.Leader, LeaderEpoch: k.visibleEpoch(p.Epoch), Replicas: p.Replicas, ISR: p.InSync,
+		}
 	}
 	return out
 }

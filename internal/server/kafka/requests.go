@@ -49,6 +49,7 @@ func newRequestTable() requestTable {
 		{key: kmsg.InitProducerID, maxVersion: 4, handle: bind(initProducerID), codes: groupCodes},
 		{key: kmsg.Fetch, minVersion: 4, maxVersion: 13, handle: bind(fetch), longPoll: true},
 		{key: kmsg.ListOffsets, maxVersion: 7, handle: bind(listOffsets)},
+		{key: kmsg.OffsetForLeaderEpoch, maxVersion: 4, handle: bind(offsetForLeaderEpoch)},
 		{key: kmsg.Metadata, maxVersion: 12, handle: bind(metadata), codes: metadataCodes},
 		{key: kmsg.DescribeCluster, handle: bind(describeCluster), codes: adminCodes},
 		{key: kmsg.DescribeLogDirs, maxVersion: 2, handle: bind(describeLogDirs), codes: adminCodes},
@@ -83,6 +84,7 @@ func (t requestTable) lookup(key kmsg.Key) *request {
 var shapes = map[kmsg.Key]string{
 	kmsg.Fetch:                   "12 4@3 1@4 8@7 [s@0-12 16@13 [4 4@9 8 4@12 8@5 4]] [s@0-12 16@13 (4)]@7 s@11",
 	kmsg.ListOffsets:             "4 1@2 [s [4 4@4 8 4@0-0]]",
+	kmsg.OffsetForLeaderEpoch:    "4@3 [s [4 4@2 4]]",
 	kmsg.Metadata:                "[16@10 s] 1@4 1@8-10 1@8",
 	kmsg.OffsetCommit:            "s 4@1 s@1 s@7 8@2-4 [s [12 8@1-1 4@6 s]]",
 	kmsg.OffsetFetch:             "s@0-7 [s (4)]@0-7 [s [s (4)]]@8 1@7",

@@ -143,6 +143,8 @@ func (c *conn) begin(f wire.Frame, held int64) error {
 		return c.readKey(f)
 	case wire.TypeAccessFileRequest:
 		return c.accessFile(f, held)
+	case wire.TypeAlterQueueRequest:
+		return c.alterQueue(f, held)
 	case wire.TypeCommitRequest:
 		return c.commitTransaction(f, held)
 	}

@@ -102,6 +102,8 @@ func TestAPIServerAcceptsChart(t *testing.T) {
 		"replicas=3",
 		allFeatures,
 		restore,
+		standbyValues + "standby.mode=follow",
+		standbyValues + "standby.mode=promote",
 		"replicas=1,spread.hosts=preferred,waitForSync=false,storage.className=fast,backup.enabled=true,backup.claim=b," +
 			"fullnameOverride=" + strings.Repeat("q", 44),
 	} {
@@ -120,6 +122,9 @@ func TestAPIServerAcceptsChart(t *testing.T) {
 
 	// An upgrade must not change an immutable field or delete the restored volume.
 	run(t, env, "", "helm", "install", "quire", chartDir, "--set", restore)
+	for _, mode := range []string{"follow", "promote", "promote,standby.acceptLoss=true"} {
+		run(t, env, "", "helm", "upgrade", "quire", chartDir, "--set", standbyValues+"standby.mode="+mode)
+	}
 	if notes := run(t, env, "", "helm", "upgrade", "quire", chartDir, "--set", allFeatures); !strings.Contains(notes, "create secret generic own") {
 		t.Errorf("the notes do not explain the Secret: %s", notes)
 	}

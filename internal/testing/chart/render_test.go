@@ -241,7 +241,7 @@ func TestPrometheusRuleHasPackagedAlerts(t *testing.T) {
 	text, err := os.ReadFile(chartDir + "/../alerts.yaml")
 	check(t, err)
 	var want any
-	check(t, yaml.Unmarshal(bytes.ReplaceAll(text, []byte(`job="quire"`), []byte(`job="eu"`)), &want))
+	check(t, yaml.Unmarshal(bytes.ReplaceAll(text, []byte(`job="quire`), []byte(`job="eu`)), &want))
 	got := field[any](t, render(t, "monitoring.prometheusRule=true,monitoring.job=eu"), "PrometheusRule/quire", "spec")
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)

@@ -13,7 +13,9 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/standby"
 	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
 // mixBackup is a complete backup of a mix.
@@ -48,14 +50,25 @@ func (m *mix) backUpAndRestore() {
 			_ = create(w.writing) // it may fail during a fault
 		}
 	})
+	var site *standbySite
+	if !m.has("restore-topic") && chance(2) {
+		site = w.follow(standby.Source{Backups: dir.Repository})
+	}
 	w.finalChecks = append(w.finalChecks, func() {
 		if last.name == "" {
 			w.eventually("backup", create)
 		}
-		if m.has("restore-topic") {
+		switch {
+		case m.has("restore-topic"):
 			m.restoreTopic(dir, last)
-		} else {
-			m.restoreCluster(dir, last)
+		case site != nil && site.stored != "":
+			if disk, name := site.promote(site.source); name == last.name {
+				m.checkRestoredCluster(disk, last)
+			} else if name < last.name {
+				w.failf("standby-behind", "the standby promoted %s, although its source has %s", name, last.name)
+			}
+		default:
+			m.checkRestoredCluster(w.restore(dir.Repository, last.name), last)
 		}
 	})
 }
@@ -69,8 +82,8 @@ func (m *mix) restoreTopic(dir *backup.Dir, b mixBackup) {
 	m.scanCopy(s)
 }
 
-func (m *mix) restoreCluster(dir *backup.Dir, b mixBackup) {
-	m.w.withRestored(dir.Repository, b.name, func(_ context.Context, c *client.Client) {
+func (m *mix) checkRestoredCluster(disk *faultfs.FS, b mixBackup) {
+	m.w.withBroker(disk, func(_ context.Context, c *client.Client) {
 		m.scanCopy(source{c, m.topic, b.acked, []string{restoredHost + kafkaPort}, b.began})
 		if m.queue != nil {
 			m.drainCopy(c.Queue(m.topic, "q"), b.unfinished)

@@ -14,7 +14,9 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/standby"
 	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/record"
 )
 
@@ -26,7 +28,7 @@ type shop struct {
 }
 
 // restoreWorkload takes backups during the faults. Afterwards it restores some of them, and a recovery manifest, on new
-// brokers. Once workers have finished there, each order must have been billed exactly once.
+// brokers, and promotes a standby. Once workers have finished there, each order must have been billed exactly once.
 func restoreWorkload(w *world) {
 	s := &shop{w: w, orders: w.emptyLog("sold")}
 	for _, topic := range []string{"bills", "ping", "pong"} {
@@ -35,6 +37,7 @@ func restoreWorkload(w *world) {
 	w.createTopic("billed", client.TopicCounter)
 	w.createTopic("paid", client.TopicCounter)
 	w.configureQueue("sold", chance(2))
+	ready := time.Now().UTC().Format("2006-01-02T150405Z~") // sorts after the manifests that may lack the shop
 	s.takeOrders()
 	s.billOrders()
 	s.playPingPong()
@@ -58,11 +61,23 @@ func restoreWorkload(w *world) {
 			_ = create(w.writing) // it may fail during a fault
 		}
 	})
+	followed := standby.Source{Backups: dir.Repository}
+	if w.recoveryInterval > 0 {
+		followed = standby.Source{Bucket: w.bucket}
+	}
+	site := w.follow(followed)
 	w.finalChecks = append(w.finalChecks, func() {
 		w.eventually("backup", create)
 		names := namesOf(ackedBefore)
 		for _, name := range slices.Compact([]string{pick(names[:min(4, len(names))]...), pick(names...)}) {
-			s.checkRestore(dir.Repository, name, ackedBefore[name])
+			s.checkCopy(w.restore(dir.Repository, name), name, ackedBefore[name])
+		}
+		if site.stored > ready {
+			disk, name := site.promote(standby.Source{})
+			if followed.Bucket != nil {
+				clear(ackedBefore) // a manifest can have the name of a backup
+			}
+			s.checkCopy(disk, name, ackedBefore[name])
 		}
 		s.checkRecovery()
 	})
@@ -143,7 +158,7 @@ func (s *shop) checkRecovery() {
 	summary, state, err := manifests.Load(s.w.ctx, name)
 	s.w.must(err)
 	if hasQueue := summary.Records > 0 && state.Len() >= len(s.w.topics); hasQueue && !summary.Partial() {
-		s.checkRestore(manifests, name, 0)
+		s.checkCopy(s.w.restore(manifests, name), name, 0)
 	}
 }
 
@@ -151,11 +166,20 @@ const restoredHost = "restored"
 
 // withRestored starts a single broker from a backup, and calls f with a client of it. The context ends when f returns.
 func (w *world) withRestored(from *archive.Repository, name string, f func(context.Context, *client.Client)) {
+	w.withBroker(w.restore(from, name), f)
+}
+
+func (w *world) restore(from *archive.Repository, name string) *faultfs.FS {
 	w.logf("restoring %s from %v", name, from)
-	m := &machine{w: w, name: restoredHost, fs: newDisk(), alone: true}
+	disk := newDisk()
 	takeTime := func(_, _ uint64) { time.Sleep(time.Microsecond) } // or a large restore looks like a busy loop
-	_, err := from.Restore(w.ctx, archive.Target{FS: m.fs, Path: "d", Backup: name, Download: true, Progress: takeTime})
+	_, err := from.Restore(w.ctx, archive.Target{FS: disk, Path: "d", Backup: name, Download: true, Progress: takeTime})
 	w.must(err)
+	return disk
+}
+
+func (w *world) withBroker(disk *faultfs.FS, f func(context.Context, *client.Client)) {
+	m := &machine{w: w, name: restoredHost, fs: disk, alone: true}
 	m.start()
 	c := w.via(m)
 	working, stop := context.WithCancel(w.ctx)
@@ -165,10 +189,10 @@ func (w *world) withRestored(from *archive.Repository, name string, f func(conte
 	m.terminate(m.proc)
 }
 
-// checkRestore restores a backup, which must have at least the given number of acknowledged orders.
-func (s *shop) checkRestore(from *archive.Repository, name string, acked int) {
+// checkCopy runs a restored backup, which must have at least the given number of acknowledged orders.
+func (s *shop) checkCopy(disk *faultfs.FS, name string, acked int) {
 	w := s.w
-	w.withRestored(from, name, func(working context.Context, c *client.Client) {
+	w.withBroker(disk, func(working context.Context, c *client.Client) {
 		q := c.Queue("sold", "q")
 		w.background.Go(func() {
 			_ = q.Process(working, func(_ context.Context, job client.Job) error { bill(job); return nil }, client.ProcessWorkers(16))

@@ -61,6 +61,9 @@ var ruleCases = []ruleCase{
 	{"old recovery point", 20, map[string]string{
 		`quire_recovery_point_age_seconds{}`: "30+60", `quire_recovery_interval_seconds{}`: "60",
 	}, "QuireRecoveryPointIsOld"},
+	{"current standby", 20, map[string]string{`up{job="quire-standby"}`: "1", `quire_standby_lag_seconds{}`: "70"}, ""},
+	{"lagging standby", 12, map[string]string{`quire_standby_lag_seconds{}`: "2+60"}, "QuireStandbyFallsBehind"},
+	{"stopped standby", 6, map[string]string{`up{job="quire-standby"}`: "0"}, "QuireStandbyIsDown"},
 	{"delayed erasure", 20, map[string]string{`quire_erasure_delayed{}`: "1"}, "QuireErasureIsDelayed"},
 	{"hourly recovery manifests", 60, map[string]string{
 		`quire_recovery_point_age_seconds{}`: "30+60", `quire_recovery_interval_seconds{}`: "3600",
@@ -133,7 +136,10 @@ func queueJobs(kind, count, age string) map[string]string {
 func (c *ruleCase) promtoolTest() map[string]any {
 	var input, want []map[string]any
 	for name, values := range c.series {
-		target := `{job="quire",`
+		target := "{"
+		if !strings.Contains(name, "job=") {
+			target += `job="quire",`
+		}
 		if !strings.Contains(name, "instance=") {
 			target += `instance="a",`
 		}

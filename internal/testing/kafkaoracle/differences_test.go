@@ -25,8 +25,9 @@ func differs(behaviour, reason string, patterns ...string) difference {
 }
 
 var differences = []difference{
-	differs("There are no leader epochs and no fetch sessions", "acknowledged records are never truncated, and any node serves any fetch",
-		`LeaderEpoch: \d+ => -1`, `^Fetch .*SessionID: -?\d+ => 0`),
+	differs("Leader epochs are at least 1, mark restores instead of failovers, and are not stored with committed offsets",
+		"a failover never truncates records that a consumer has read", `LeaderEpoch: -?\d+ => (-1|[1-9]\d*)`),
+	differs("There are no fetch sessions", "any node serves any fetch", `^Fetch .*SessionID: -?\d+ => 0`),
 	differs("A record or batch beyond [Quire's limits](limits.md#kafka-requests) is rejected", "queues and native readers hold whole records in memory",
 		`above the limit of (a key|the number of headers|all headers) @ .*: NONE => INVALID_RECORD`,
 		`above the limit of (any value|a batch (as it is sent|when it is decompressed)|the records of a batch) @ .*: NONE => MESSAGE_TOO_LARGE`,

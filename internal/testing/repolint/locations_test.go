@@ -17,8 +17,8 @@ var locationTerms = []string{"partition", "offset", "range", "epoch", "segment",
 // operatorTypes lists the client types and protocol messages that may expose storage locations, because they
 // are meant for operators.
 var operatorTypes = []string{
-	"TopicDescription", "TopicSettings", "RangeInfo", "SegmentInfo", // client
-	"Range", "Segment", "DescribeTopicResponse", // proto
+	"TopicDescription", "TopicSettings", "RangeInfo", "SegmentInfo", "RestoreMark", // client
+	"Range", "Segment", "DescribeTopicResponse", "RestoredJob", // proto
 	"TopicHealth", "Vnode", "RestoreLayout", "RestoreTarget", // both
 }
 

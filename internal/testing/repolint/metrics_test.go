@@ -17,9 +17,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/standby"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
@@ -42,7 +44,14 @@ var (
 // TestMetricsPageListsAllMetrics compares docs/reference/metrics.md with the registry of a running broker. It also checks that
 // this broker has every metric that the sources define or that an alert, the dashboard or the runbook uses.
 func TestMetricsPageListsAllMetrics(t *testing.T) {
-	metrics := describeMetrics(t, startFullBroker(t))
+	follower, err := standby.Follow(t.Context(), standby.Config{FS: vfs.NewMem(), Dir: "/data"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer follower.Close()
+	registry := startFullBroker(t)
+	registry.MustRegister(follower.Metrics()...)
+	metrics := describeMetrics(t, registry)
 	var b strings.Builder
 	b.WriteString("| metric | type | labels | description |\n|---|---|---|---|\n")
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {

@@ -1,4 +1,4 @@
-// Package s3servers tests backups, tiered topics and recovery against real S3 servers, with brokers that run as
+// Package s3servers tests backups, tiered topics, recovery and standbys against real S3 servers, with brokers that run as
 // processes: SeaweedFS, and Garage, which ignores conditional writes.
 //
 // The package contains only tests, which have the build tag s3. They need weed and garage on PATH, and the quire

@@ -36,19 +36,24 @@ const (
 type store struct{ addr, id, secret string }
 
 func TestAgainstRealServers(t *testing.T) {
-	for name, start := range map[string]func(*testing.T, *store, int){"SeaweedFS": startSeaweedFS, "Garage": startGarage} {
+	for name, start := range map[string]func(testing.TB, *store, int){"SeaweedFS": startSeaweedFS, "Garage": startGarage} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			port, err := devcluster.FreePort(1)
-			must(t, err)
-			s := &store{fmt.Sprint("127.0.0.1:", port), "GK" + randomHex(12), randomHex(32)}
-			start(t, s, port)
-			bucket := s.open(t, "s3://test/client", s.secret, nil)
-			eventually(t, "the first write", func() error { return bucket.Put(t.Context(), "ready", strings.NewReader("x")) })
+			s := startStore(t, start)
 			t.Run("Client", func(t *testing.T) { testClient(t, s) })
 			t.Run("Cluster", func(t *testing.T) { testCluster(t, s) })
 		})
 	}
+}
+
+func startStore(t testing.TB, start func(testing.TB, *store, int)) *store {
+	port, err := devcluster.FreePort(1)
+	must(t, err)
+	s := &store{fmt.Sprint("127.0.0.1:", port), "GK" + randomHex(12), randomHex(32)}
+	start(t, s, port)
+	bucket := s.open(t, "s3://test/client", s.secret, nil)
+	eventually(t, "the first write", func() error { return bucket.Put(t.Context(), "ready", strings.NewReader("x")) })
+	return s
 }
 
 func randomHex(n int) string { return fmt.Sprintf("%x", randomBytes(n)) }
@@ -59,14 +64,14 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func eventually(t *testing.T, what string, f func() error) {
+func eventually(t testing.TB, what string, f func() error) {
 	t.Helper()
 	deadline := time.Now().Add(waitTimeout)
 	for err := f(); err != nil; err = f() {
@@ -78,7 +83,7 @@ func eventually(t *testing.T, what string, f func() error) {
 }
 
 // launch starts a process that ends with the test. It sees none of the test's variables, such as real credentials.
-func launch(t *testing.T, log string, env []string, line ...string) *devcluster.Process {
+func launch(t testing.TB, log string, env []string, line ...string) *devcluster.Process {
 	t.Helper()
 	p, err := devcluster.Start(devcluster.Command{Line: line, Env: append([]string{"HOME=" + filepath.Dir(log)}, env...), Log: log})
 	must(t, err)
@@ -90,7 +95,7 @@ func launch(t *testing.T, log string, env []string, line ...string) *devcluster.
 	return p
 }
 
-func startSeaweedFS(t *testing.T, s *store, port int) {
+func startSeaweedFS(t testing.TB, s *store, port int) {
 	dir, err := os.MkdirTemp("", "weed") // t.TempDir is too long for the path of a socket
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
@@ -116,7 +121,7 @@ func startSeaweedFS(t *testing.T, s *store, port int) {
 	})
 }
 
-func startGarage(t *testing.T, s *store, port int) {
+func startGarage(t testing.TB, s *store, port int) {
 	dir := t.TempDir()
 	must(t, os.WriteFile(dir+"/garage.toml", fmt.Appendf(nil, `metadata_dir = "%[1]s/meta"
 data_dir = "%[1]s/data"
@@ -165,7 +170,7 @@ func output(ctx context.Context, env []string, line ...string) (string, error) {
 	return string(out), err
 }
 
-func (s *store) open(t *testing.T, url, secret string, transport http.RoundTripper) *s3.Bucket {
+func (s *store) open(t testing.TB, url, secret string, transport http.RoundTripper) *s3.Bucket {
 	variables := map[string]string{"AWS_ACCESS_KEY_ID": s.id, "AWS_SECRET_ACCESS_KEY": secret, "AWS_ENDPOINT_URL": "http://" + s.addr}
 	bucket, err := s3.Open(s3.Config{URL: url, PartBytes: 5 << 20, Transport: transport, Getenv: func(name string) string { return variables[name] }})
 	must(t, err)

@@ -79,6 +79,16 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
+{{/* Not empty while a restore or a standby has the first broker's volume. No broker runs then. */}}
+{{- define "quire.offline" -}}
+{{ if or .Values.restore.enabled (.Values.standby).mode }}true{{ end }}
+{{- end }}
+
+{{/* A job's arguments cannot be changed, so each kind of promotion has its own name. */}}
+{{- define "quire.promoteJob" -}}
+{{ include "quire.name" . }}-promote{{ if .Values.standby.drill }}-drill{{ else if .Values.standby.acceptLoss }}-forced{{ end }}
+{{- end }}
+
 {{- define "quire.dataClaim" -}}
 accessModes: [ReadWriteOnce]
 {{- with .Values.storage.className }}

@@ -1,4 +1,4 @@
-{{- if and .Values.backup.enabled (not .Values.restore.enabled) }}
+{{- if and .Values.backup.enabled (not (include "quire.offline" .)) }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -1,6 +1,11 @@
 {{- if .Values.monitoring.prometheusRule }}
 {{- /* In the repository, files/alerts.yaml is a symbolic link to packaging/alerts.yaml. */}}
-{{- $alerts := .Files.Get "files/alerts.yaml" | replace `job="quire"` (printf "job=%q" .Values.monitoring.job) | fromYaml }}
+{{- $text := .Files.Get "files/alerts.yaml" }}
+{{- if eq ((.Values.standby).mode | default "") "follow" }}
+{{- /* A pod that is pending or deleted is not a target, so it has no series. */}}
+{{- $text = replace `up{job="quire-standby"} == 0` `absent(up{job="quire-standby"} == 1)` $text }}
+{{- end }}
+{{- $alerts := replace `job="quire` (printf `job="%s` .Values.monitoring.job) $text | fromYaml }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

@@ -1,4 +1,5 @@
 {{- if .Values.monitoring.serviceMonitor }}
+{{- $follows := eq ((.Values.standby).mode | default "") "follow" }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -11,8 +12,14 @@ spec:
   selector:
     matchLabels:
       {{- include "quire.labels" . | nindent 6 }}
-      app.kubernetes.io/component: headless
+      app.kubernetes.io/component: {{ $follows | ternary "standby" "headless" }}
   endpoints:
+    {{- if $follows }}
+    - port: http
+      interval: {{ .Values.monitoring.interval }}
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: {{ printf "%s-standby" .Values.monitoring.job | quote }}}
+    {{- else }}
     - port: https
       scheme: https
       interval: {{ .Values.monitoring.interval }}
@@ -28,4 +35,5 @@ spec:
         - {action: replace, targetLabel: job, replacement: {{ .Values.monitoring.job | quote }}}
         # Unlike its address, a pod's name survives a restart.
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+    {{- end }}
 {{- end }}

@@ -6,7 +6,7 @@ metadata:
   name: {{ $name }}
   {{- include "quire.metadata" . | nindent 2 }}
 spec:
-  replicas: {{ .Values.restore.enabled | ternary 0 .Values.replicas }}
+  replicas: {{ include "quire.offline" . | empty | ternary .Values.replicas 0 }}
   serviceName: {{ $name }}-headless
   # No broker is ready without the others, so they must not wait for each other to start.
   podManagementPolicy: Parallel

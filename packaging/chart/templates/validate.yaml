@@ -27,3 +27,7 @@
 {{- if and (.Values.kafka).externalListener (not (.Values.kafka).externalDomain) -}}
 {{- fail "kafka.externalListener needs kafka.externalDomain" -}}
 {{- end -}}
+
+{{- if and (.Values.standby).mode .Values.restore.enabled -}}
+{{- fail "standby.mode and restore.enabled both use the first broker's volume: set only one" -}}
+{{- end -}}

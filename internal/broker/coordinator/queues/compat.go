@@ -75,3 +75,8 @@ func (svc *Service) requireFailureCommits() error {
 // canStoreCanceledAttempts reports whether all nodes can read the attempts of canceled jobs. Without that, only the response to
 // the cancellation has them.
 func (q *instance) canStoreCanceledAttempts() bool { return q.b.Level().Has(feature.CanceledKeys) }
+
+// requireImport returns an error while some node would ignore the jobs in a request.
+func (q *instance) requireImport() error {
+	return q.b.Level().Require(feature.RestoredReaders, "restoring jobs")
+}

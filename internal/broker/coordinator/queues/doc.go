@@ -29,6 +29,7 @@
 //	peeker         lists jobs by their state
 //	controls       changes settings, pauses and resumes
 //	resetter       purges the queue or moves its cursor
+//	importer       adds the jobs and dead letters of a backup
 //	supersededJobs ends the jobs that the compaction of a partition has removed
 //	keyEraser      deletes the copies of erased records, with a pageEraser and a letterEraser
 //	remover        deletes the queue, with an eraser

@@ -41,6 +41,7 @@ type queue struct {
 	peeker       peeker
 	controls     controls
 	resetter     resetter
+	importer     importer
 	superseded   supersededJobs
 	keyEraser    keyEraser
 	remover      remover
@@ -90,6 +91,7 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 	h.controls = controls{q: q, shards: &h.shards, balancer: &h.balancer, reader: &h.reader, missed: &h.missed}
 	h.resetter = resetter{q: q, shards: &h.shards, dead: &h.dead, describer: &h.describer, preparing: newRequestLock()}
 	runs, keeper := &h.waiting.runs, &h.waiting.keeper
+	h.importer = importer{q: q, runs: runs, merger: keeper.merger, counter: &h.counter, settling: settling}
 	h.superseded = supersededJobs{q: q, runs: runs, merger: keeper.merger, reader: &h.reader}
 	h.keyEraser = keyEraser{
 		q: q, shards: &h.shards, payloads: &h.payloads, reader: &h.reader,
@@ -117,6 +119,9 @@ func (h *queue) Serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	case *quirev1.JobRequest:
 		return h.jobs.serve(ctx, m)
 	case *quirev1.AlterQueueRequest:
+		if len(m.RestoredJobs) > 0 {
+			return &quirev1.AlterQueueResponse{}, h.importer.serve(ctx, m)
+		}
 		return h.controls.alter(ctx, m)
 	case *quirev1.PauseRequest:
 		return h.controls.pause(ctx, m)

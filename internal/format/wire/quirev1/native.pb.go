@@ -581,7 +581,7 @@ func (x ListDeadLettersRequest_Order) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ListDeadLettersRequest_Order.Descriptor instead.
 func (ListDeadLettersRequest_Order) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99, 0}
 }
 
 // HelloRequest is the first frame of a connection, from the client.
@@ -3572,6 +3572,8 @@ type BackupCatalogResponse struct {
 	OpenEnds  []uint64 `protobuf:"varint,7,rep,packed,name=open_ends,json=openEnds,proto3" json:"open_ends,omitempty"`
 	// The 16-byte IDs of the topics that the cut does not cover, because a leader is unreachable.
 	UnavailableTopics [][]byte `protobuf:"bytes,8,rep,name=unavailable_topics,json=unavailableTopics,proto3" json:"unavailable_topics,omitempty"`
+	// The cluster is read-only, and no node can acknowledge a write that the cut lacks.
+	Final bool `protobuf:"varint,9,opt,name=final,proto3" json:"final,omitempty"`
 	// The response to pause_transactions_ms: the number of transactions that are still being applied,
 	// and a value that is never empty and changes whenever a transaction may have started.
 	UnfinishedTransactions uint64 `protobuf:"varint,14,opt,name=unfinished_transactions,json=unfinishedTransactions,proto3" json:"unfinished_transactions,omitempty"`
@@ -3664,6 +3666,13 @@ func (x *BackupCatalogResponse) GetUnavailableTopics() [][]byte {
 		return x.UnavailableTopics
 	}
 	return nil
+}
+
+func (x *BackupCatalogResponse) GetFinal() bool {
+	if x != nil {
+		return x.Final
+	}
+	return false
 }
 
 func (x *BackupCatalogResponse) GetUnfinishedTransactions() uint64 {
@@ -7942,7 +7951,10 @@ type AlterQueueRequest struct {
 	Queue    string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	Settings *QueueSettings         `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Level 9: set the queue's count of missed records to zero.
-	ClearMissed   bool `protobuf:"varint,10,opt,name=clear_missed,json=clearMissed,proto3" json:"clear_missed,omitempty"`
+	ClearMissed bool `protobuf:"varint,10,opt,name=clear_missed,json=clearMissed,proto3" json:"clear_missed,omitempty"`
+	// Level 10: add jobs from a backup to a paused queue. It excludes the other changes, and also needs the permission to write records.
+	// This is an encoded RestoredJobs. If it is too large for a message, a client sends it as the payload instead.
+	RestoredJobs  []byte `protobuf:"bytes,20,opt,name=restored_jobs,json=restoredJobs,proto3" json:"restored_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8005,6 +8017,157 @@ func (x *AlterQueueRequest) GetClearMissed() bool {
 	return false
 }
 
+func (x *AlterQueueRequest) GetRestoredJobs() []byte {
+	if x != nil {
+		return x.RestoredJobs
+	}
+	return nil
+}
+
+// RestoredJobs holds up to 1,000 jobs. Those of one key are in the order of their delivery.
+type RestoredJobs struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Jobs          []*RestoredJob         `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredJobs) Reset() {
+	*x = RestoredJobs{}
+	mi := &file_quire_v1_native_proto_msgTypes[95]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredJobs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredJobs) ProtoMessage() {}
+
+func (x *RestoredJobs) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[95]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredJobs.ProtoReflect.Descriptor instead.
+func (*RestoredJobs) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+}
+
+func (x *RestoredJobs) GetJobs() []*RestoredJob {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+// RestoredJob is an unfinished job or a dead letter. Adding it twice has no effect.
+type RestoredJob struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The location of its record, which the queue must have passed. If the topic lacks the record, range is 0, and offset is a
+	// number from 1 that is unique in the queue.
+	Range  uint64 `protobuf:"varint,1,opt,name=range,proto3" json:"range,omitempty"`
+	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// If the topic has the record, only attempt and errors are used.
+	Record *QueueRecord `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`
+	// When the job is due; 0 means now.
+	DueUs int64 `protobuf:"varint,4,opt,name=due_us,json=dueUs,proto3" json:"due_us,omitempty"`
+	// The job waits for its producer's delay, so it does not block its key.
+	Scheduled bool `protobuf:"varint,5,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
+	// Set for a dead letter.
+	DiedUs        int64  `protobuf:"varint,6,opt,name=died_us,json=diedUs,proto3" json:"died_us,omitempty"`
+	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredJob) Reset() {
+	*x = RestoredJob{}
+	mi := &file_quire_v1_native_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredJob) ProtoMessage() {}
+
+func (x *RestoredJob) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredJob.ProtoReflect.Descriptor instead.
+func (*RestoredJob) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *RestoredJob) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *RestoredJob) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *RestoredJob) GetRecord() *QueueRecord {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *RestoredJob) GetDueUs() int64 {
+	if x != nil {
+		return x.DueUs
+	}
+	return 0
+}
+
+func (x *RestoredJob) GetScheduled() bool {
+	if x != nil {
+		return x.Scheduled
+	}
+	return false
+}
+
+func (x *RestoredJob) GetDiedUs() int64 {
+	if x != nil {
+		return x.DiedUs
+	}
+	return 0
+}
+
+func (x *RestoredJob) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type AlterQueueResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Settings      *QueueSettings         `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
@@ -8014,7 +8177,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8026,7 +8189,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8039,7 +8202,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -8064,7 +8227,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8076,7 +8239,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8089,7 +8252,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -8142,7 +8305,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8154,7 +8317,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8167,7 +8330,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -8240,7 +8403,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8252,7 +8415,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8265,7 +8428,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -8306,7 +8469,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8318,7 +8481,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8331,7 +8494,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -8379,7 +8542,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8391,7 +8554,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8404,7 +8567,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -8448,7 +8611,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8460,7 +8623,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8473,7 +8636,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -8591,7 +8754,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8603,7 +8766,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8616,7 +8779,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -8653,7 +8816,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8665,7 +8828,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8678,7 +8841,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -8712,7 +8875,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8724,7 +8887,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8737,7 +8900,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -8766,7 +8929,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8778,7 +8941,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8791,7 +8954,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -8839,7 +9002,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[106]
+	mi := &file_quire_v1_native_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8851,7 +9014,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[106]
+	mi := &file_quire_v1_native_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8864,7 +9027,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -8956,7 +9119,7 @@ type KafkaPartitionLag struct {
 
 func (x *KafkaPartitionLag) Reset() {
 	*x = KafkaPartitionLag{}
-	mi := &file_quire_v1_native_proto_msgTypes[107]
+	mi := &file_quire_v1_native_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8968,7 +9131,7 @@ func (x *KafkaPartitionLag) String() string {
 func (*KafkaPartitionLag) ProtoMessage() {}
 
 func (x *KafkaPartitionLag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[107]
+	mi := &file_quire_v1_native_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8981,7 +9144,7 @@ func (x *KafkaPartitionLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaPartitionLag.ProtoReflect.Descriptor instead.
 func (*KafkaPartitionLag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *KafkaPartitionLag) GetPartition() int32 {
@@ -9040,7 +9203,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[108]
+	mi := &file_quire_v1_native_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9052,7 +9215,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[108]
+	mi := &file_quire_v1_native_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9065,7 +9228,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{108}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -9102,7 +9265,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[109]
+	mi := &file_quire_v1_native_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9114,7 +9277,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[109]
+	mi := &file_quire_v1_native_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9127,7 +9290,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{109}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -9170,7 +9333,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[110]
+	mi := &file_quire_v1_native_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9182,7 +9345,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[110]
+	mi := &file_quire_v1_native_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9195,7 +9358,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{110}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -9228,7 +9391,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[111]
+	mi := &file_quire_v1_native_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9240,7 +9403,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[111]
+	mi := &file_quire_v1_native_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9253,7 +9416,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{111}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -9276,7 +9439,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[112]
+	mi := &file_quire_v1_native_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9288,7 +9451,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[112]
+	mi := &file_quire_v1_native_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9301,7 +9464,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{112}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -9333,7 +9496,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[113]
+	mi := &file_quire_v1_native_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9345,7 +9508,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[113]
+	mi := &file_quire_v1_native_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9358,7 +9521,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{113}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{115}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -9644,7 +9807,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
 	"takes_cuts\x18\a \x01(\bR\ttakesCuts\x127\n" +
 	"\x15pause_transactions_ms\x18\x0e \x01(\rH\x00R\x13pauseTransactionsMs\x88\x01\x01B\x18\n" +
-	"\x16_pause_transactions_ms\"\xe5\x02\n" +
+	"\x16_pause_transactions_ms\"\xfb\x02\n" +
 	"\x15BackupCatalogResponse\x12\x16\n" +
 	"\x06chunks\x18\x01 \x03(\fR\x06chunks\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\tR\x04more\x12\x14\n" +
@@ -9655,7 +9818,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
 	"open_files\x18\x06 \x03(\x04R\topenFiles\x12\x1b\n" +
 	"\topen_ends\x18\a \x03(\x04R\bopenEnds\x12-\n" +
-	"\x12unavailable_topics\x18\b \x03(\fR\x11unavailableTopics\x127\n" +
+	"\x12unavailable_topics\x18\b \x03(\fR\x11unavailableTopics\x12\x14\n" +
+	"\x05final\x18\t \x01(\bR\x05final\x127\n" +
 	"\x17unfinished_transactions\x18\x0e \x01(\x04R\x16unfinishedTransactions\x121\n" +
 	"\x14transaction_activity\x18\x0f \x01(\fR\x13transactionActivity\"\xc2\x01\n" +
 	"\x14BackupRecordsRequest\x12\x14\n" +
@@ -10045,13 +10209,24 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\rQueueConsumer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tin_flight\x18\x02 \x01(\x04R\binFlight\x12\"\n" +
-	"\rlast_claim_us\x18\x03 \x01(\x03R\vlastClaimUs\"\x97\x01\n" +
+	"\rlast_claim_us\x18\x03 \x01(\x03R\vlastClaimUs\"\xbc\x01\n" +
 	"\x11AlterQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x123\n" +
 	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12!\n" +
 	"\fclear_missed\x18\n" +
-	" \x01(\bR\vclearMissed\"I\n" +
+	" \x01(\bR\vclearMissed\x12#\n" +
+	"\rrestored_jobs\x18\x14 \x01(\fR\frestoredJobs\"9\n" +
+	"\fRestoredJobs\x12)\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x15.quire.v1.RestoredJobR\x04jobs\"\xd0\x01\n" +
+	"\vRestoredJob\x12\x14\n" +
+	"\x05range\x18\x01 \x01(\x04R\x05range\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12-\n" +
+	"\x06record\x18\x03 \x01(\v2\x15.quire.v1.QueueRecordR\x06record\x12\x15\n" +
+	"\x06due_us\x18\x04 \x01(\x03R\x05dueUs\x12\x1c\n" +
+	"\tscheduled\x18\x05 \x01(\bR\tscheduled\x12\x17\n" +
+	"\adied_us\x18\x06 \x01(\x03R\x06diedUs\x12\x16\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\"I\n" +
 	"\x12AlterQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\"|\n" +
 	"\n" +
@@ -10194,7 +10369,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -10300,42 +10475,44 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*StuckTransactions)(nil),         // 101: quire.v1.StuckTransactions
 	(*QueueConsumer)(nil),             // 102: quire.v1.QueueConsumer
 	(*AlterQueueRequest)(nil),         // 103: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 104: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 105: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 106: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 107: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 108: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 109: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 110: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 111: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 112: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 113: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 114: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 115: quire.v1.DescribeGroupResponse
-	(*KafkaPartitionLag)(nil),         // 116: quire.v1.KafkaPartitionLag
-	(*Lag)(nil),                       // 117: quire.v1.Lag
-	(*GroupMember)(nil),               // 118: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 119: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 120: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 121: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 122: quire.v1.DeleteReaderResponse
-	nil,                               // 123: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 124: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 125: quire.v1.Tenant.QuotaEntry
-	nil,                               // 126: quire.v1.Identity.QuotaEntry
-	nil,                               // 127: quire.v1.Node.AttributesEntry
-	nil,                               // 128: quire.v1.QueueSettings.ValuesEntry
-	(*RotationRequest)(nil),           // 129: quire.v1.RotationRequest
-	(*RotationStatus)(nil),            // 130: quire.v1.RotationStatus
-	(*Problem)(nil),                   // 131: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 132: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 133: quire.v1.BucketStatus
+	(*RestoredJobs)(nil),              // 104: quire.v1.RestoredJobs
+	(*RestoredJob)(nil),               // 105: quire.v1.RestoredJob
+	(*AlterQueueResponse)(nil),        // 106: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 107: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 108: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 109: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 110: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 111: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 112: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 113: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 114: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 115: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 116: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 117: quire.v1.DescribeGroupResponse
+	(*KafkaPartitionLag)(nil),         // 118: quire.v1.KafkaPartitionLag
+	(*Lag)(nil),                       // 119: quire.v1.Lag
+	(*GroupMember)(nil),               // 120: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 121: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 122: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 123: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 124: quire.v1.DeleteReaderResponse
+	nil,                               // 125: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 126: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 127: quire.v1.Tenant.QuotaEntry
+	nil,                               // 128: quire.v1.Identity.QuotaEntry
+	nil,                               // 129: quire.v1.Node.AttributesEntry
+	nil,                               // 130: quire.v1.QueueSettings.ValuesEntry
+	(*RotationRequest)(nil),           // 131: quire.v1.RotationRequest
+	(*RotationStatus)(nil),            // 132: quire.v1.RotationStatus
+	(*Problem)(nil),                   // 133: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 134: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 135: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	13,  // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
 	3,   // 1: quire.v1.Route.kind:type_name -> quire.v1.Route.Kind
 	12,  // 2: quire.v1.Route.nodes:type_name -> quire.v1.RouteNode
-	123, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	125, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	17,  // 4: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	17,  // 5: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	20,  // 6: quire.v1.CreateTopicRequest.layout:type_name -> quire.v1.RestoreLayout
@@ -10349,22 +10526,22 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	18,  // 14: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	4,   // 15: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	5,   // 16: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	124, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
-	129, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
+	126, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	131, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
 	48,  // 19: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	47,  // 20: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
 	49,  // 21: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	130, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
-	125, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	132, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
+	127, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	50,  // 24: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	126, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	128, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
 	58,  // 26: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	59,  // 27: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	57,  // 28: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	131, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	132, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	133, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	127, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	133, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	134, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	135, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	129, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
 	61,  // 33: quire.v1.ProduceRequest.target:type_name -> quire.v1.RestoreTarget
 	84,  // 34: quire.v1.Filter.headers:type_name -> quire.v1.Header
 	67,  // 35: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
@@ -10384,7 +10561,7 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	86,  // 49: quire.v1.QueueRecord.errors:type_name -> quire.v1.JobError
 	85,  // 50: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
 	7,   // 51: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	128, // 52: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	130, // 52: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
 	93,  // 53: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
 	95,  // 54: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
 	98,  // 55: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
@@ -10394,23 +10571,25 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	100, // 59: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
 	97,  // 60: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
 	93,  // 61: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	93,  // 62: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	85,  // 63: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	8,   // 64: quire.v1.ListDeadLettersRequest.order:type_name -> quire.v1.ListDeadLettersRequest.Order
-	105, // 65: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	67,  // 66: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	117, // 67: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	118, // 68: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	101, // 69: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	99,  // 70: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
-	116, // 71: quire.v1.DescribeGroupResponse.partitions:type_name -> quire.v1.KafkaPartitionLag
-	117, // 72: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	67,  // 73: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	74,  // [74:74] is the sub-list for method output_type
-	74,  // [74:74] is the sub-list for method input_type
-	74,  // [74:74] is the sub-list for extension type_name
-	74,  // [74:74] is the sub-list for extension extendee
-	0,   // [0:74] is the sub-list for field type_name
+	105, // 62: quire.v1.RestoredJobs.jobs:type_name -> quire.v1.RestoredJob
+	85,  // 63: quire.v1.RestoredJob.record:type_name -> quire.v1.QueueRecord
+	93,  // 64: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	85,  // 65: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	8,   // 66: quire.v1.ListDeadLettersRequest.order:type_name -> quire.v1.ListDeadLettersRequest.Order
+	107, // 67: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	67,  // 68: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	119, // 69: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	120, // 70: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	101, // 71: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	99,  // 72: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
+	118, // 73: quire.v1.DescribeGroupResponse.partitions:type_name -> quire.v1.KafkaPartitionLag
+	119, // 74: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	67,  // 75: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	76,  // [76:76] is the sub-list for method output_type
+	76,  // [76:76] is the sub-list for method input_type
+	76,  // [76:76] is the sub-list for extension type_name
+	76,  // [76:76] is the sub-list for extension extendee
+	0,   // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -10435,14 +10614,14 @@ func file_quire_v1_native_proto_init() {
 	file_quire_v1_native_proto_msgTypes[72].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[73].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[76].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[107].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[109].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   120,
+			NumMessages:   122,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -275,6 +275,8 @@ type Command struct {
 	//	*Command_NoteSwept
 	//	*Command_ClearErasures
 	//	*Command_FinishErasures
+	//	*Command_PutSite
+	//	*Command_NoteWriteMode
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -684,6 +686,24 @@ func (x *Command) GetFinishErasures() *FinishErasures {
 	return nil
 }
 
+func (x *Command) GetPutSite() *PutSite {
+	if x != nil {
+		if x, ok := x.Command.(*Command_PutSite); ok {
+			return x.PutSite
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteWriteMode() *NoteWriteMode {
+	if x != nil {
+		if x, ok := x.Command.(*Command_NoteWriteMode); ok {
+			return x.NoteWriteMode
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -856,6 +876,14 @@ type Command_FinishErasures struct {
 	FinishErasures *FinishErasures `protobuf:"bytes,41,opt,name=finish_erasures,json=finishErasures,proto3,oneof"`
 }
 
+type Command_PutSite struct {
+	PutSite *PutSite `protobuf:"bytes,42,opt,name=put_site,json=putSite,proto3,oneof"`
+}
+
+type Command_NoteWriteMode struct {
+	NoteWriteMode *NoteWriteMode `protobuf:"bytes,43,opt,name=note_write_mode,json=noteWriteMode,proto3,oneof"`
+}
+
 func (*Command_CreateTopic) isCommand_Command() {}
 
 func (*Command_AlterTopic) isCommand_Command() {}
@@ -935,6 +963,10 @@ func (*Command_NoteSwept) isCommand_Command() {}
 func (*Command_ClearErasures) isCommand_Command() {}
 
 func (*Command_FinishErasures) isCommand_Command() {}
+
+func (*Command_PutSite) isCommand_Command() {}
+
+func (*Command_NoteWriteMode) isCommand_Command() {}
 
 // SnapshotChunk is one part of a snapshot: its zero-based index and a run of consecutive items.
 type SnapshotChunk struct {
@@ -1278,7 +1310,9 @@ type SnapshotHeader struct {
 	// Since version 9, in the root only: unset if the cluster never had a bucket.
 	Bucket *Bucket `protobuf:"bytes,12,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	// Since version 9, in the root only: nodes below this feature level are rejected.
-	PinnedLevel   uint32 `protobuf:"varint,13,opt,name=pinned_level,json=pinnedLevel,proto3" json:"pinned_level,omitempty"`
+	PinnedLevel uint32 `protobuf:"varint,13,opt,name=pinned_level,json=pinnedLevel,proto3" json:"pinned_level,omitempty"`
+	// Since version 11: unset if the cluster was never read-only or promoted.
+	Site          *Site `protobuf:"bytes,14,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1402,6 +1436,13 @@ func (x *SnapshotHeader) GetPinnedLevel() uint32 {
 		return x.PinnedLevel
 	}
 	return 0
+}
+
+func (x *SnapshotHeader) GetSite() *Site {
+	if x != nil {
+		return x.Site
+	}
+	return nil
 }
 
 // SnapshotFooter is the last item of a snapshot. It has the number of preceding items and the
@@ -4189,9 +4230,12 @@ type Topic struct {
 	// Since version 3.
 	Sessions uint64 `protobuf:"varint,8,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	// Since version 11: the number of finished erasures.
-	Erased        uint64 `protobuf:"varint,9,opt,name=erased,proto3" json:"erased,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Erased uint64 `protobuf:"varint,9,opt,name=erased,proto3" json:"erased,omitempty"`
+	// Since version 11: the settings that return once a promoted cluster has enough nodes.
+	DeferredReplicas   uint32 `protobuf:"varint,10,opt,name=deferred_replicas,json=deferredReplicas,proto3" json:"deferred_replicas,omitempty"`
+	DeferredHardSpread bool   `protobuf:"varint,11,opt,name=deferred_hard_spread,json=deferredHardSpread,proto3" json:"deferred_hard_spread,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -4285,6 +4329,20 @@ func (x *Topic) GetErased() uint64 {
 		return x.Erased
 	}
 	return 0
+}
+
+func (x *Topic) GetDeferredReplicas() uint32 {
+	if x != nil {
+		return x.DeferredReplicas
+	}
+	return 0
+}
+
+func (x *Topic) GetDeferredHardSpread() bool {
+	if x != nil {
+		return x.DeferredHardSpread
+	}
+	return false
 }
 
 type Range struct {
@@ -6613,11 +6671,218 @@ func (x *FinishErasures) GetThrough() uint64 {
 	return 0
 }
 
+// Site is the cluster's part in a switchover. Vnodes other than the root have only the mode.
+type Site struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Grows with each change, and is odd while the cluster is read-only.
+	Mode     uint64 `protobuf:"varint,1,opt,name=mode,proto3" json:"mode,omitempty"`
+	SinceUs  int64  `protobuf:"varint,2,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
+	Promoted bool   `protobuf:"varint,3,opt,name=promoted,proto3" json:"promoted,omitempty"`
+	Resuming bool   `protobuf:"varint,4,opt,name=resuming,proto3" json:"resuming,omitempty"`
+	// The name of the last final manifest, and the owner ID under which it is stored, if it is.
+	Announced     string `protobuf:"bytes,5,opt,name=announced,proto3" json:"announced,omitempty"`
+	StoredBy      []byte `protobuf:"bytes,6,opt,name=stored_by,json=storedBy,proto3" json:"stored_by,omitempty"`
+	AwaitsNodes   bool   `protobuf:"varint,7,opt,name=awaits_nodes,json=awaitsNodes,proto3" json:"awaits_nodes,omitempty"`
+	Token         []byte `protobuf:"bytes,8,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Site) Reset() {
+	*x = Site{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Site) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Site) ProtoMessage() {}
+
+func (x *Site) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Site.ProtoReflect.Descriptor instead.
+func (*Site) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *Site) GetMode() uint64 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *Site) GetSinceUs() int64 {
+	if x != nil {
+		return x.SinceUs
+	}
+	return 0
+}
+
+func (x *Site) GetPromoted() bool {
+	if x != nil {
+		return x.Promoted
+	}
+	return false
+}
+
+func (x *Site) GetResuming() bool {
+	if x != nil {
+		return x.Resuming
+	}
+	return false
+}
+
+func (x *Site) GetAnnounced() string {
+	if x != nil {
+		return x.Announced
+	}
+	return ""
+}
+
+func (x *Site) GetStoredBy() []byte {
+	if x != nil {
+		return x.StoredBy
+	}
+	return nil
+}
+
+func (x *Site) GetAwaitsNodes() bool {
+	if x != nil {
+		return x.AwaitsNodes
+	}
+	return false
+}
+
+func (x *Site) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+type PutSite struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Site          *Site                  `protobuf:"bytes,1,opt,name=site,proto3" json:"site,omitempty"`
+	Before        []byte                 `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutSite) Reset() {
+	*x = PutSite{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutSite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutSite) ProtoMessage() {}
+
+func (x *PutSite) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutSite.ProtoReflect.Descriptor instead.
+func (*PutSite) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *PutSite) GetSite() *Site {
+	if x != nil {
+		return x.Site
+	}
+	return nil
+}
+
+func (x *PutSite) GetBefore() []byte {
+	if x != nil {
+		return x.Before
+	}
+	return nil
+}
+
+type NoteWriteMode struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vnode         uint32                 `protobuf:"varint,1,opt,name=vnode,proto3" json:"vnode,omitempty"`
+	Mode          uint64                 `protobuf:"varint,2,opt,name=mode,proto3" json:"mode,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteWriteMode) Reset() {
+	*x = NoteWriteMode{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteWriteMode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteWriteMode) ProtoMessage() {}
+
+func (x *NoteWriteMode) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteWriteMode.ProtoReflect.Descriptor instead.
+func (*NoteWriteMode) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *NoteWriteMode) GetVnode() uint32 {
+	if x != nil {
+		return x.Vnode
+	}
+	return 0
+}
+
+func (x *NoteWriteMode) GetMode() uint64 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
 var File_quire_catalog_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xd9\x14\n" +
+	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xdc\x15\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12B\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1d.quire.catalog.v1.CreateTopicH\x00R\vcreateTopic\x12?\n" +
@@ -6672,7 +6937,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
 	"note_swept\x18' \x01(\v2\x1b.quire.catalog.v1.NoteSweptH\x00R\tnoteSwept\x12H\n" +
 	"\x0eclear_erasures\x18( \x01(\v2\x1f.quire.catalog.v1.ClearErasuresH\x00R\rclearErasures\x12K\n" +
-	"\x0ffinish_erasures\x18) \x01(\v2 .quire.catalog.v1.FinishErasuresH\x00R\x0efinishErasuresB\t\n" +
+	"\x0ffinish_erasures\x18) \x01(\v2 .quire.catalog.v1.FinishErasuresH\x00R\x0efinishErasures\x126\n" +
+	"\bput_site\x18* \x01(\v2\x19.quire.catalog.v1.PutSiteH\x00R\aputSite\x12I\n" +
+	"\x0fnote_write_mode\x18+ \x01(\v2\x1f.quire.catalog.v1.NoteWriteModeH\x00R\rnoteWriteModeB\t\n" +
 	"\acommand\"[\n" +
 	"\rSnapshotChunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
@@ -6692,7 +6959,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x0eretired_object\x18\v \x01(\v2\x1f.quire.catalog.v1.RetiredObjectH\x00R\rretiredObject\x12,\n" +
 	"\x04loss\x18\x0f \x01(\v2\x16.quire.catalog.v1.LossH\x00R\x04loss\x125\n" +
 	"\aerasure\x18\x10 \x01(\v2\x19.quire.catalog.v1.ErasureH\x00R\aerasureB\x06\n" +
-	"\x04item\"\xa1\x03\n" +
+	"\x04item\"\xcd\x03\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -6708,7 +6975,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	" \x03(\rR\x05table\x12.\n" +
 	"\x06losses\x18\v \x03(\v2\x16.quire.catalog.v1.LossR\x06losses\x120\n" +
 	"\x06bucket\x18\f \x01(\v2\x18.quire.catalog.v1.BucketR\x06bucket\x12!\n" +
-	"\fpinned_level\x18\r \x01(\rR\vpinnedLevel\">\n" +
+	"\fpinned_level\x18\r \x01(\rR\vpinnedLevel\x12*\n" +
+	"\x04site\x18\x0e \x01(\v2\x16.quire.catalog.v1.SiteR\x04site\">\n" +
 	"\x0eSnapshotFooter\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\x04R\x05items\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xe3\x04\n" +
@@ -6936,7 +7204,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x0fcompact_percent\x18\x1d \x01(\rR\x0ecompactPercent\"7\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
-	"\aprocess\x18\x02 \x01(\fR\aprocess\"\xaf\x02\n" +
+	"\aprocess\x18\x02 \x01(\fR\aprocess\"\x8e\x03\n" +
 	"\x05Topic\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12*\n" +
 	"\x04name\x18\x02 \x01(\v2\x16.quire.catalog.v1.NameR\x04name\x12/\n" +
@@ -6947,7 +7215,10 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
 	"created_us\x18\a \x01(\x03R\tcreatedUs\x12\x1a\n" +
 	"\bsessions\x18\b \x01(\x04R\bsessions\x12\x16\n" +
-	"\x06erased\x18\t \x01(\x04R\x06erased\"\xe5\x05\n" +
+	"\x06erased\x18\t \x01(\x04R\x06erased\x12+\n" +
+	"\x11deferred_replicas\x18\n" +
+	" \x01(\rR\x10deferredReplicas\x120\n" +
+	"\x14deferred_hard_spread\x18\v \x01(\bR\x12deferredHardSpread\"\xe5\x05\n" +
 	"\x05Range\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0efirst_position\x18\x02 \x01(\x06R\rfirstPosition\x12#\n" +
@@ -7145,7 +7416,22 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x06now_us\x18\x03 \x01(\x03R\x05nowUs\"@\n" +
 	"\x0eFinishErasures\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x18\n" +
-	"\athrough\x18\x02 \x01(\x04R\athrough*i\n" +
+	"\athrough\x18\x02 \x01(\x04R\athrough\"\xe1\x01\n" +
+	"\x04Site\x12\x12\n" +
+	"\x04mode\x18\x01 \x01(\x04R\x04mode\x12\x19\n" +
+	"\bsince_us\x18\x02 \x01(\x03R\asinceUs\x12\x1a\n" +
+	"\bpromoted\x18\x03 \x01(\bR\bpromoted\x12\x1a\n" +
+	"\bresuming\x18\x04 \x01(\bR\bresuming\x12\x1c\n" +
+	"\tannounced\x18\x05 \x01(\tR\tannounced\x12\x1b\n" +
+	"\tstored_by\x18\x06 \x01(\fR\bstoredBy\x12!\n" +
+	"\fawaits_nodes\x18\a \x01(\bR\vawaitsNodes\x12\x14\n" +
+	"\x05token\x18\b \x01(\fR\x05token\"M\n" +
+	"\aPutSite\x12*\n" +
+	"\x04site\x18\x01 \x01(\v2\x16.quire.catalog.v1.SiteR\x04site\x12\x16\n" +
+	"\x06before\x18\x02 \x01(\fR\x06before\"9\n" +
+	"\rNoteWriteMode\x12\x14\n" +
+	"\x05vnode\x18\x01 \x01(\rR\x05vnode\x12\x12\n" +
+	"\x04mode\x18\x02 \x01(\x04R\x04mode*i\n" +
 	"\tTopicType\x12\x1a\n" +
 	"\x16TOPIC_TYPE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTOPIC_TYPE_LOG\x10\x01\x12\x14\n" +
@@ -7179,7 +7465,7 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
 	(Ack)(0),                // 1: quire.catalog.v1.Ack
@@ -7262,6 +7548,9 @@ var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(*NoteSwept)(nil),       // 78: quire.catalog.v1.NoteSwept
 	(*ClearErasures)(nil),   // 79: quire.catalog.v1.ClearErasures
 	(*FinishErasures)(nil),  // 80: quire.catalog.v1.FinishErasures
+	(*Site)(nil),            // 81: quire.catalog.v1.Site
+	(*PutSite)(nil),         // 82: quire.catalog.v1.PutSite
+	(*NoteWriteMode)(nil),   // 83: quire.catalog.v1.NoteWriteMode
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	9,   // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
@@ -7304,81 +7593,85 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	78,  // 37: quire.catalog.v1.Command.note_swept:type_name -> quire.catalog.v1.NoteSwept
 	79,  // 38: quire.catalog.v1.Command.clear_erasures:type_name -> quire.catalog.v1.ClearErasures
 	80,  // 39: quire.catalog.v1.Command.finish_erasures:type_name -> quire.catalog.v1.FinishErasures
-	6,   // 40: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	7,   // 41: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	42,  // 42: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	48,  // 43: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	49,  // 44: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	51,  // 45: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	54,  // 46: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	55,  // 47: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	8,   // 48: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	43,  // 49: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	27,  // 50: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	60,  // 51: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
-	34,  // 52: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
-	74,  // 53: quire.catalog.v1.SnapshotItem.erasure:type_name -> quire.catalog.v1.Erasure
-	34,  // 54: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	56,  // 55: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
-	45,  // 56: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
-	0,   // 57: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	46,  // 58: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	47,  // 59: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	10,  // 60: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
-	47,  // 61: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
-	46,  // 62: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	53,  // 63: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	47,  // 64: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	53,  // 65: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	53,  // 66: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	15,  // 67: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	15,  // 68: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	15,  // 69: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	43,  // 70: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	25,  // 71: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	27,  // 72: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	34,  // 73: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	38,  // 74: quire.catalog.v1.NoteTimes.segments:type_name -> quire.catalog.v1.SegmentTimes
-	52,  // 75: quire.catalog.v1.SegmentTimes.blocks:type_name -> quire.catalog.v1.TimeBlock
-	40,  // 76: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
-	54,  // 77: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	44,  // 78: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,   // 79: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,   // 80: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	3,   // 81: quire.catalog.v1.Settings.partitioner:type_name -> quire.catalog.v1.Partitioner
-	45,  // 82: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,   // 83: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	46,  // 84: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	47,  // 85: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	50,  // 86: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	66,  // 87: quire.catalog.v1.Range.link:type_name -> quire.catalog.v1.PartitionLink
-	68,  // 88: quire.catalog.v1.Range.replacing:type_name -> quire.catalog.v1.ReplaceAttempt
-	72,  // 89: quire.catalog.v1.Range.compaction:type_name -> quire.catalog.v1.Compaction
-	75,  // 90: quire.catalog.v1.Range.sweep:type_name -> quire.catalog.v1.Sweep
-	50,  // 91: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	53,  // 92: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	59,  // 93: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
-	52,  // 94: quire.catalog.v1.SealedSegment.times:type_name -> quire.catalog.v1.TimeBlock
-	67,  // 95: quire.catalog.v1.SealedSegment.replacement:type_name -> quire.catalog.v1.Replacement
-	45,  // 96: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	56,  // 97: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
-	58,  // 98: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
-	58,  // 99: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
-	58,  // 100: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
-	59,  // 101: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
-	58,  // 102: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
-	58,  // 103: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	58,  // 104: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	50,  // 105: quire.catalog.v1.ReplaceAttempt.segment:type_name -> quire.catalog.v1.OpenSegment
-	53,  // 106: quire.catalog.v1.CommitReplace.seal:type_name -> quire.catalog.v1.Seal
-	72,  // 107: quire.catalog.v1.NoteCompaction.before:type_name -> quire.catalog.v1.Compaction
-	72,  // 108: quire.catalog.v1.NoteCompaction.after:type_name -> quire.catalog.v1.Compaction
-	76,  // 109: quire.catalog.v1.Sweep.ends:type_name -> quire.catalog.v1.ErasureEnd
-	110, // [110:110] is the sub-list for method output_type
-	110, // [110:110] is the sub-list for method input_type
-	110, // [110:110] is the sub-list for extension type_name
-	110, // [110:110] is the sub-list for extension extendee
-	0,   // [0:110] is the sub-list for field type_name
+	82,  // 40: quire.catalog.v1.Command.put_site:type_name -> quire.catalog.v1.PutSite
+	83,  // 41: quire.catalog.v1.Command.note_write_mode:type_name -> quire.catalog.v1.NoteWriteMode
+	6,   // 42: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	7,   // 43: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	42,  // 44: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	48,  // 45: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	49,  // 46: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	51,  // 47: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	54,  // 48: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	55,  // 49: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	8,   // 50: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	43,  // 51: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	27,  // 52: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	60,  // 53: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
+	34,  // 54: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
+	74,  // 55: quire.catalog.v1.SnapshotItem.erasure:type_name -> quire.catalog.v1.Erasure
+	34,  // 56: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	56,  // 57: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
+	81,  // 58: quire.catalog.v1.SnapshotHeader.site:type_name -> quire.catalog.v1.Site
+	45,  // 59: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	0,   // 60: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
+	46,  // 61: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	47,  // 62: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	10,  // 63: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
+	47,  // 64: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
+	46,  // 65: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	53,  // 66: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	47,  // 67: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	53,  // 68: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	53,  // 69: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	15,  // 70: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	15,  // 71: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	15,  // 72: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	43,  // 73: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	25,  // 74: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	27,  // 75: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	34,  // 76: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	38,  // 77: quire.catalog.v1.NoteTimes.segments:type_name -> quire.catalog.v1.SegmentTimes
+	52,  // 78: quire.catalog.v1.SegmentTimes.blocks:type_name -> quire.catalog.v1.TimeBlock
+	40,  // 79: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	54,  // 80: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	44,  // 81: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,   // 82: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,   // 83: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	3,   // 84: quire.catalog.v1.Settings.partitioner:type_name -> quire.catalog.v1.Partitioner
+	45,  // 85: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,   // 86: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	46,  // 87: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	47,  // 88: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	50,  // 89: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	66,  // 90: quire.catalog.v1.Range.link:type_name -> quire.catalog.v1.PartitionLink
+	68,  // 91: quire.catalog.v1.Range.replacing:type_name -> quire.catalog.v1.ReplaceAttempt
+	72,  // 92: quire.catalog.v1.Range.compaction:type_name -> quire.catalog.v1.Compaction
+	75,  // 93: quire.catalog.v1.Range.sweep:type_name -> quire.catalog.v1.Sweep
+	50,  // 94: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	53,  // 95: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	59,  // 96: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
+	52,  // 97: quire.catalog.v1.SealedSegment.times:type_name -> quire.catalog.v1.TimeBlock
+	67,  // 98: quire.catalog.v1.SealedSegment.replacement:type_name -> quire.catalog.v1.Replacement
+	45,  // 99: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	56,  // 100: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
+	58,  // 101: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
+	58,  // 102: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
+	58,  // 103: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
+	59,  // 104: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
+	58,  // 105: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
+	58,  // 106: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	58,  // 107: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	50,  // 108: quire.catalog.v1.ReplaceAttempt.segment:type_name -> quire.catalog.v1.OpenSegment
+	53,  // 109: quire.catalog.v1.CommitReplace.seal:type_name -> quire.catalog.v1.Seal
+	72,  // 110: quire.catalog.v1.NoteCompaction.before:type_name -> quire.catalog.v1.Compaction
+	72,  // 111: quire.catalog.v1.NoteCompaction.after:type_name -> quire.catalog.v1.Compaction
+	76,  // 112: quire.catalog.v1.Sweep.ends:type_name -> quire.catalog.v1.ErasureEnd
+	81,  // 113: quire.catalog.v1.PutSite.site:type_name -> quire.catalog.v1.Site
+	114, // [114:114] is the sub-list for method output_type
+	114, // [114:114] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -7427,6 +7720,8 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*Command_NoteSwept)(nil),
 		(*Command_ClearErasures)(nil),
 		(*Command_FinishErasures)(nil),
+		(*Command_PutSite)(nil),
+		(*Command_NoteWriteMode)(nil),
 	}
 	file_quire_catalog_v1_catalog_proto_msgTypes[2].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
@@ -7449,7 +7744,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   77,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

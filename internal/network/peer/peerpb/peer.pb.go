@@ -3290,6 +3290,51 @@ func (x *HoldRequest) GetLimitUs() int64 {
 	return 0
 }
 
+// StoppedRequest succeeds if the node has this read-only mode and no unresolved append.
+type StoppedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mode          uint64                 `protobuf:"varint,1,opt,name=mode,proto3" json:"mode,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoppedRequest) Reset() {
+	*x = StoppedRequest{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoppedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoppedRequest) ProtoMessage() {}
+
+func (x *StoppedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoppedRequest.ProtoReflect.Descriptor instead.
+func (*StoppedRequest) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *StoppedRequest) GetMode() uint64 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
 type HoldResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Process       []byte                 `protobuf:"bytes,1,opt,name=process,proto3" json:"process,omitempty"`
@@ -3299,7 +3344,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[40]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3311,7 +3356,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[40]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3324,7 +3369,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{40}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *HoldResponse) GetProcess() []byte {
@@ -3347,7 +3392,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[41]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3359,7 +3404,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[41]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3372,7 +3417,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{41}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReleaseResponse) GetRanges() []uint64 {
@@ -3691,7 +3736,9 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x06topics\x18\x02 \x03(\fR\x06topics\":\n" +
 	"\vHoldRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\fR\x03cut\x12\x19\n" +
-	"\blimit_us\x18\x02 \x01(\x03R\alimitUs\"(\n" +
+	"\blimit_us\x18\x02 \x01(\x03R\alimitUs\"$\n" +
+	"\x0eStoppedRequest\x12\x12\n" +
+	"\x04mode\x18\x01 \x01(\x04R\x04mode\"(\n" +
 	"\fHoldResponse\x12\x18\n" +
 	"\aprocess\x18\x01 \x01(\fR\aprocess\"Y\n" +
 	"\x0fReleaseResponse\x12\x16\n" +
@@ -3712,7 +3759,7 @@ func file_quire_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(ReshapeRequest_Change)(0),   // 0: quire.peer.v1.ReshapeRequest.Change
 	(QueuePartRequest_Kind)(0),   // 1: quire.peer.v1.QueuePartRequest.Kind
@@ -3756,16 +3803,17 @@ var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(*QueuePartResponse)(nil),    // 39: quire.peer.v1.QueuePartResponse
 	(*WrittenTopics)(nil),        // 40: quire.peer.v1.WrittenTopics
 	(*HoldRequest)(nil),          // 41: quire.peer.v1.HoldRequest
-	(*HoldResponse)(nil),         // 42: quire.peer.v1.HoldResponse
-	(*ReleaseResponse)(nil),      // 43: quire.peer.v1.ReleaseResponse
-	nil,                          // 44: quire.peer.v1.Node.AttributesEntry
+	(*StoppedRequest)(nil),       // 42: quire.peer.v1.StoppedRequest
+	(*HoldResponse)(nil),         // 43: quire.peer.v1.HoldResponse
+	(*ReleaseResponse)(nil),      // 44: quire.peer.v1.ReleaseResponse
+	nil,                          // 45: quire.peer.v1.Node.AttributesEntry
 }
 var file_quire_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 0: quire.peer.v1.WriteKeysRequest.operations:type_name -> quire.peer.v1.WriteKeyRequest
 	9,  // 1: quire.peer.v1.WriteKeysResponse.outcomes:type_name -> quire.peer.v1.WriteKeyResponse
 	11, // 2: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
 	0,  // 3: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
-	44, // 4: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
+	45, // 4: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
 	28, // 5: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
 	28, // 6: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
 	28, // 7: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
@@ -3795,7 +3843,7 @@ func file_quire_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_peer_v1_peer_proto_rawDesc), len(file_quire_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   43,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

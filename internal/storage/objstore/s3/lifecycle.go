@@ -43,6 +43,11 @@ func (b *Bucket) Warnings(ctx context.Context) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("lifecycle rule %q of bucket %s deletes current objects under %v, "+
 			"including those that are still needed: remove its expiration, or limit it to another prefix", rules[i].ID, b.name, b))
 	}
+	if i := slices.IndexFunc(rules, b.archivesObjects); i >= 0 {
+		warnings = append(warnings, fmt.Sprintf("lifecycle rule %q of bucket %s moves objects under %v to the storage class %s, "+
+			"in which they cannot be read: remove its transition or limit it to another prefix, and restore the objects that it has moved",
+			rules[i].ID, b.name, b, rules[i].Transition.StorageClass))
+	}
 	return warnings
 }
 
@@ -77,6 +82,13 @@ func (b *Bucket) expiresVersions(r lifecycle.Rule) bool {
 func (b *Bucket) expiresObjects(r lifecycle.Rule) bool {
 	expires := !r.Expiration.IsDaysNull() || !r.Expiration.IsDateNull()
 	return expires && !needsTags(r) && strings.HasPrefix(b.prefix, rulePrefix(r))
+}
+
+// archivesObjects reports whether a rule moves the current objects under the prefix to a storage class from which they
+// must be restored before a read. Of a rule's transitions, minio-go keeps only the last, which is usually the coldest.
+func (b *Bucket) archivesObjects(r lifecycle.Rule) bool {
+	class := r.Transition.StorageClass
+	return (class == "GLACIER" || class == "DEEP_ARCHIVE") && !needsTags(r) && strings.HasPrefix(b.prefix, rulePrefix(r))
 }
 
 // needsTags reports whether a rule applies only to tagged objects. This package sets no tags.

@@ -24,6 +24,9 @@ func TestVersionedBucketWithoutExpiryCausesWarning(t *testing.T) {
 		}
 		fmt.Fprintf(w, format, setting)
 	}
+	moveTo := func(class string) string {
+		return "<Transition><Days>30</Days><StorageClass>" + class + "</StorageClass></Transition>"
+	}
 	for _, c := range []struct{ versioning, rule, want string }{
 		{"", "NoSuchLifecycleConfiguration", ""},
 		{"AccessDenied", "AccessDenied", ""},
@@ -43,6 +46,11 @@ func TestVersionedBucketWithoutExpiryCausesWarning(t *testing.T) {
 		{enabled, "<Status>Disabled</Status>" + expiry, grows},
 		{"", enabled + "<ID>old</ID><Expiration><Days>30</Days></Expiration>", `rule "old" of bucket test deletes current objects`},
 		{"", enabled + "<Prefix>other/</Prefix><Expiration><Days>30</Days></Expiration>", ""},
+		{"", enabled + "<ID>cold</ID>" + moveTo("GLACIER"), `rule "cold" of bucket test moves objects`},
+		{"", enabled + moveTo("STANDARD_IA") + moveTo("DEEP_ARCHIVE"), "DEEP_ARCHIVE, in which they cannot be read"},
+		{"", enabled + moveTo("GLACIER_IR"), ""},
+		{"", enabled + "<Prefix>other/</Prefix>" + moveTo("GLACIER"), ""},
+		{"", enabled + strings.ReplaceAll(moveTo("GLACIER"), "Transition", "NoncurrentVersionTransition"), ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b := open(t, config(faults3.Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
