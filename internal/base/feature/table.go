@@ -71,6 +71,10 @@ const (
 	ReadOnly
 	RestoreCounts
 	RestoredReaders
+	KafkaTxns
+	BrokerAssigns
+	SCRAM
+	LogAppendTime
 
 	count
 )
@@ -145,6 +149,10 @@ var table = [count]Row{
 	ReadOnly:        {10, "`quire cluster read-only`, and stopping writes when a standby is promoted"},
 	RestoreCounts:   {10, "leader epochs that tell Kafka consumers of a restore"},
 	RestoredReaders: {10, "restoring a topic with its queues and groups"},
+	KafkaTxns:       {10, "Kafka's transactions"},
+	BrokerAssigns:   {10, "Kafka groups with `group.protocol=consumer`"},
+	SCRAM:           {10, "SCRAM logins"},
+	LogAppendTime:   {10, "`message.timestamp.type=LogAppendTime`"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

@@ -15,7 +15,12 @@ type KafkaMark struct {
 	// Continues is set if the producer's preceding batch or piece was still in flight. This one is then rejected by a range
 	// that does not know the producer.
 	Continues bool
+	// Transactional is set if the records count only once their transaction has been committed.
+	Transactional bool
 }
+
+// transactionalBit stores KafkaMark.Transactional in the session.
+const transactionalBit = 1 << 48
 
 // KafkaSequences is the number of Kafka's sequence numbers, after which they start again at 0.
 const KafkaSequences = 1 << 31
@@ -40,6 +45,9 @@ func (m KafkaMark) Producer() Producer {
 	if m.Continues {
 		session |= KafkaSequences
 	}
+	if m.Transactional {
+		session |= transactionalBit
+	}
 	return Producer{ID: m.ID, Session: session, First: 1, KeyRange: kafkaKeyRange}
 }
 
@@ -47,5 +55,6 @@ func (m KafkaMark) Producer() Producer {
 func KafkaMarkOf(p *Producer) (KafkaMark, bool) {
 	return KafkaMark{
 		ID: p.ID, Epoch: uint16(p.Session >> 32), Sequence: uint32(p.Session % KafkaSequences), Continues: p.Session&KafkaSequences != 0,
+		Transactional: p.Session&(transactionalBit|placedBit) == transactionalBit,
 	}, p.KeyRange == kafkaKeyRange
 }
