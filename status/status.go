@@ -257,8 +257,13 @@ func IsPermanent(err error) bool {
 	return errors.As(err, &e) && e.Permanent
 }
 
-// Hint returns the suggested remedy for the error's code, as a sentence without a final period.
-func (e *Error) Hint() string { return Lookup(e.Code).Remedy() }
+// Hint returns the suggested remedy for the error's code or reason, as a sentence without a final period.
+func (e *Error) Hint() string {
+	if e.Reason == ReasonReadOnly {
+		return "retry when the switchover has ended, or connect to the promoted cluster"
+	}
+	return Lookup(e.Code).Remedy()
+}
 
 // CodeOf returns the code of the first [Error] in err's chain. It returns [Internal] if there is none, and ""
 // if err is nil.

@@ -47,7 +47,7 @@ func TestClientsRetryWhileClusterIsReadOnly(t *testing.T) {
 	must(t, err)
 	defer conn.Close()
 	fmt.Fprint(conn, "SET k v\r\nINCR n\r\nGET k\r\nXADD s * a b\r\nMULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n")
-	if reply, _ := io.ReadAll(conn); strings.Count(string(reply), "-TRYAGAIN") != 5 {
+	if reply, _ := io.ReadAll(conn); strings.Count(string(reply), "-TRYAGAIN") != 5 || strings.Count(string(reply), "switchover") != 5 {
 		t.Errorf("Redis replied %s", reply)
 	}
 	for route, want := range map[string]int{
@@ -59,7 +59,7 @@ func TestClientsRetryWhileClusterIsReadOnly(t *testing.T) {
 		res, err := http.DefaultClient.Do(req)
 		must(t, err)
 		body, _ := io.ReadAll(res.Body)
-		if _ = res.Body.Close(); res.StatusCode != want {
+		if _ = res.Body.Close(); res.StatusCode != want || strings.Contains(string(body), "check the address") {
 			t.Errorf("%s: got %d %s, want %d", route, res.StatusCode, body, want)
 		}
 	}

@@ -129,7 +129,7 @@ func problem(err error, own *httpError) (code int, body map[string]any) {
 	if known.Code == status.Quota && known.RetryAfter == 0 { // a quota that waiting does not replenish, such as storage
 		code, again = http.StatusInsufficientStorage, false
 	}
-	hint := cmp.Or(own.hint, row.Remedy())
+	hint := cmp.Or(own.hint, known.Hint())
 	outcome := "none"
 	if row.Outcome == status.MaybeApplied {
 		outcome = "unknown"

@@ -158,8 +158,9 @@ func (r *reply) brokerError(err error) {
 	case row.Retryable && row.Outcome == status.NotApplied:
 		prefix = "TRYAGAIN "
 	}
-	text := prefix + err.Error() + "; " + row.Remedy()
-	if row.Outcome == status.MaybeApplied && !strings.Contains(row.Remedy(), " may ") {
+	hint := (&status.Error{Code: code, Reason: status.ReasonOf(err)}).Hint()
+	text := prefix + err.Error() + "; " + hint
+	if row.Outcome == status.MaybeApplied && !strings.Contains(hint, " may ") {
 		text += "; a write may have been applied"
 	}
 	r.fail(text)
