@@ -6,11 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/pflag"
 
 	"github.com/quirelog/quire/internal/broker/archive"
-	"github.com/quirelog/quire/internal/broker/standby"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/storage/objstore/s3"
@@ -60,11 +58,7 @@ func (a *app) openBrokerBucket(cfg *serveConfig) (objstore.Bucket, error) {
 	if cfg.bucket.access.URL == "" {
 		return nil, nil
 	}
-	bucket, err := a.openBucket(cfg.bucket.access)
-	if err != nil {
-		return nil, err
-	}
-	return standby.GuardBucket(vfs.Default, cfg.data, bucket)
+	return a.openBucket(cfg.bucket.access)
 }
 
 // parseBucketAccess parses the endpoint, region and credential settings for the bucket at url.

@@ -1,5 +1,5 @@
 // Package access stores the entries that every node must be able to read without a quorum: identities, roles and tenants,
-// which package authz interprets, and the broker's own entries for the last backup and the retired cluster secrets.
+// which package authz interprets, and the broker's own entries for the last backup, a drill and the retired cluster secrets.
 //
 // The entries are part of the root vnode's catalog. They share one change token, so every write is a compare-and-set on all
 // of them.
@@ -38,12 +38,20 @@ func (c *Catalog) AccessEntries() (entries catalog.AccessList, token ident.Incar
 	changed = c.cfg.Changed.Watch()
 	c.cfg.Control.ViewRoot(func(s *catalog.State) { entries, token = s.Access() })
 	// The broker's own entries are neither identities nor backed up.
-	return entries.Without(lastBackupEntry).Without(rotation.RetiredEntry), token, changed
+	return entries.Without(lastBackupEntry).Without(catalog.DrillEntry).Without(rotation.RetiredEntry), token, changed
 }
 
 // PutAccess changes an access control entry with a compare-and-set. The caller passes the change token from
 // AccessEntries, and gets catalog.ErrConflict if any entry has changed since.
+//
+// A read-only cluster accepts only revocations. They cannot wait, because it still serves reads, perhaps for good.
 func (c *Catalog) PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error {
+	if entries, token, _ := c.AccessEntries(); c.cfg.Control.ReadOnly() && entry.Name != lastBackupEntry && !isRevocation(entries, entry) {
+		if token != before {
+			return catalog.ErrConflict
+		}
+		return catalog.ErrReadOnly
+	}
 	_, err := c.cfg.Topics.Propose(ctx, catalog.PutAccess{Entry: entry, Before: before, Token: ident.NewIncarnation()})
 	return err
 }

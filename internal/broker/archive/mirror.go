@@ -40,8 +40,10 @@ type Mirror struct {
 type Takeover struct {
 	// Manifest is the name of the stored manifest.
 	Manifest string
-	// Drill creates a cluster that has no claim to the original's objects.
-	Drill bool
+	// Drill creates a cluster that has no claim to the original's objects, and cannot write to its bucket or to Source, which
+	// is the location that the standby has followed.
+	Drill  bool
+	Source string
 	// KeepRetention keeps retention by age, even if it deletes records as soon as the cluster starts.
 	KeepRetention bool
 }
@@ -133,9 +135,9 @@ func (m *Mirror) CheckKey(a *Summary) error {
 // need. If the copy fails, the next one continues it.
 func (m *Mirror) Advance(ctx context.Context, from *Repository, a *Summary, state *catalog.State) (err error) {
 	defer func() { err = WrapOSError("copy to "+m.to.Path, err) }()
-	if t := m.contradicted(state); t != nil {
+	if t := m.contradicted(a, state); t != nil {
 		return status.New(status.ConditionFailed,
-			"manifest %s in %v lacks records of topic %s that the standby has, so the primary was rolled back or has lost a node: "+
+			"manifest %s in %v lacks records of topic %s that the standby has, so the primary was rolled back or has lost data: "+
 				"promote this directory to keep them, or follow into an empty one", a.Name, from, t.Name.Short())
 	}
 	store, err := m.openStore()
@@ -170,10 +172,15 @@ func (m *Mirror) Advance(ctx context.Context, from *Repository, a *Summary, stat
 	return store.Wipe(context.WithoutCancel(ctx)) // ctx limits the wait for the source
 }
 
-// contradicted returns a topic of which a newer catalog lacks synced records of the stored one, or nil.
-func (m *Mirror) contradicted(now *catalog.State) *catalog.Topic {
+// contradicted returns a topic of which a newer manifest lacks synced records of the stored one, or nil.
+func (m *Mirror) contradicted(a *Summary, now *catalog.State) *catalog.Topic {
 	if m.state == nil {
 		return nil
+	}
+	for _, l := range a.Lost {
+		if old, ok := m.held[l.Segment]; ok && !mayLoseTail(old.topic) && l.End < m.about.stored(old.SealedSegment).End {
+			return old.topic
+		}
 	}
 	ends := map[ident.SegmentID]ident.Offset{}
 	if t := findRolledBack(m.state, now, ends); t != nil {

@@ -324,7 +324,9 @@ func (r *restoreJob) writeCatalog(store *storage.Store, heir ident.Incarnation) 
 			return err
 		}
 	}
-	if !r.takeover.Drill { // a cluster may adopt and then delete the objects of its predecessors
+	if r.takeover.Drill {
+		r.access = append(r.access, acl.Entry(catalog.DrillOf([]string{r.takeover.Source, r.state.Bucket().Location})))
+	} else { // a cluster may adopt and then delete the objects of its predecessors
 		state.NotePredecessors(r.state)
 	}
 	if err := putAccess(state, r.access); err != nil {

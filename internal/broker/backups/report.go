@@ -101,7 +101,12 @@ func (w *Manifests) registerMetrics(registry prometheus.Registerer) {
 		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
 	}
 	gauge("quire_read_only", "1 while the cluster rejects writes, for a switchover or because its standby was promoted, and otherwise 0.",
-		func() float64 { return float64(w.cfg.Control.WriteMode() % 2) })
+		func() float64 {
+			if w.cfg.Control.ReadOnly() {
+				return 1
+			}
+			return 0
+		})
 	gauge("quire_recovery_manifest_failures",
 		"Consecutive failures to write a recovery manifest to the bucket; 0 on brokers that do not lead the control plane.",
 		func() float64 { return float64(w.Status().GetFailures()) })

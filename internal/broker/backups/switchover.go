@@ -30,15 +30,13 @@ func (w *Manifests) heedPromotion(ctx context.Context) error {
 	if !found {
 		return err
 	}
-	site := w.term.site.Stopped(w.cfg.Clock.Timestamp())
-	if !site.Promoted {
+	if !w.term.site.Promoted {
 		w.cfg.Log.Error("a standby has been promoted, so this cluster must not accept writes", "marker", archive.PromotionKey(w.term.owner))
 	}
-	site.Promoted = true
-	return w.putSite(ctx, site)
+	return w.putSite(ctx, w.term.site.Superseded(w.cfg.Clock.Timestamp()))
 }
 
-// isFinal reports whether the final manifest is stored. No other follows it, and nothing is pruned.
+// isFinal reports whether the final manifest is stored. Only a revocation causes another, and nothing is pruned.
 func (t *writerTerm) isFinal() bool { return t.site.Stopping() && t.site.StoredBy == t.owner }
 
 // isSwitching reports whether the cluster waits for a manifest that is final, or for one that supersedes it.

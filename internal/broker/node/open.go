@@ -7,6 +7,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/membudget"
+	"github.com/quirelog/quire/internal/broker/backups"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -45,6 +46,9 @@ func Open(cfg Config) (*Broker, error) {
 		b.control.View(func(c *catalog.Catalog) { state, _ = statestore.StateStoreOf(c, side) })
 		return state
 	})
+	if cfg.Bucket != nil {
+		b.cfg.Bucket = backups.GuardBucket(cfg.Bucket, func(f func(*catalog.State)) { b.control.ViewRoot(f) })
+	}
 	b.newTopics()
 	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
 	controlConfig.RollBytes, controlConfig.KeepBytes = cfg.CatalogLogBytes, int(min(cfg.CatalogLogBytes/4, 128<<10))
@@ -83,11 +87,15 @@ func Open(cfg Config) (*Broker, error) {
 		b.control.Close()
 		return nil, errors.Join(err, b.cluster.Close(), store.Close())
 	}
+	promoted := b.Switch.SuspendIfPromoted(b.ctx)
 	if b.tier != nil {
 		b.tier.Start(b.control, b.Topics)
 	}
 	served := b.Topics.Serve(b.replicas, b.cluster)
 	b.start()
+	if promoted {
+		b.tasks.Go(b.members.AfterCatchUp(b.ctx, func() { b.Switch.RecordPromotion(b.ctx) }))
+	}
 	b.reportBudget()
 	b.registerMetrics()
 	r := store.Recovery()

@@ -148,7 +148,7 @@ func (f *Follower) share() {
 
 // noteManifest updates the state from the stored manifest.
 func (f *Follower) noteManifest() {
-	a, catalog := f.mirror.Stored()
+	a, _ := f.mirror.Stored()
 	if a == nil {
 		return
 	}
@@ -156,7 +156,7 @@ func (f *Follower) noteManifest() {
 	if s.Manifest != a.Name {
 		s.RecoveryPoint = a.Began
 	}
-	s.Manifest, s.Stale, s.Final, s.PrimaryBucket = a.Name, a.Stale, a.Final, catalog.Bucket().Location
+	s.Manifest, s.Stale, s.Final = a.Name, a.Stale, a.Final
 }
 
 // save publishes the state, and stores it if it has changed.

@@ -88,7 +88,9 @@ func (p *promotion) run(ctx context.Context) (*archive.Restored, error) {
 	if err := p.checkRestorable(); err != nil {
 		return nil, err
 	}
-	done, err := p.mirror.Finish(ctx, archive.Takeover{Manifest: s.Manifest, Drill: s.Drill, KeepRetention: p.lag() < maxRetentionLag})
+	done, err := p.mirror.Finish(ctx, archive.Takeover{
+		Manifest: s.Manifest, Drill: s.Drill, Source: s.Source, KeepRetention: p.lag() < maxRetentionLag,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -117,6 +119,10 @@ func (p *promotion) decide(ctx context.Context) error {
 	}
 	if risk != nil && !errors.Is(risk, errNotFinal) {
 		p.warn("the source may have newer data", risk)
+	}
+	if risk == nil && !p.Drill && s.Owner == "" {
+		p.warnings = append(p.warnings, "backups cannot show that the primary has stayed read-only since the final one: "+
+			"if it has not, its later writes are lost")
 	}
 	if s.ShareBucket && !p.Drill {
 		if err := p.request(ctx, func(ctx context.Context) error { return p.mirror.MarkInherited(ctx, p.cfg.Source.Bucket) }); err != nil {

@@ -51,9 +51,8 @@ type Status struct {
 	// RecoveryPoint is the time up to which the standby has all writes, except those to the topics in Stale.
 	RecoveryPoint time.Time       `json:"recovery_point,omitzero"`
 	Stale         []archive.Stale `json:"stale,omitempty"`
-	// Final is set if the primary was read-only when it wrote the manifest. PrimaryBucket is the location of its bucket.
-	Final         bool   `json:"final,omitempty"`
-	PrimaryBucket string `json:"primary_bucket,omitempty"`
+	// Final is set if the primary was read-only when it wrote the manifest.
+	Final bool `json:"final,omitempty"`
 	// PendingBytes is the data that remains to be copied, and Error is why the last round failed.
 	PendingBytes uint64 `json:"pending_bytes,omitempty"`
 	Error        string `json:"error,omitempty"`

@@ -193,7 +193,7 @@ func (s *sweeper) sweep(ctx context.Context, heartbeat string) error {
 	starts := map[ident.Timestamp]bool{}
 	for _, v := range s.control.Vnodes() {
 		// Stop in time for the next heartbeat, even if many objects are left. A read-only cluster leaves them all to its standby.
-		for end := time.Now().Add(sweepIntervals * s.cfg.Interval); time.Now().Before(end) && !s.control.WriteMode().ReadOnly(); {
+		for end := time.Now().Add(sweepIntervals * s.cfg.Interval); time.Now().Before(end) && !s.control.ReadOnly(); {
 			e := s.env()
 			retired := s.redate(s.retiredIn(v.Number), starts)
 			seen.Erasing = slices.ContainsFunc(retired, func(o catalog.RetiredObject) bool { return !e.Bucket.Owns(o.Owner) }) &&

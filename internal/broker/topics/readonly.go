@@ -26,7 +26,7 @@ const (
 )
 
 // ReadOnly reports whether this broker rejects writes.
-func (b *Manager) ReadOnly() bool { return b.control.WriteMode().ReadOnly() }
+func (b *Manager) ReadOnly() bool { return b.control.ReadOnly() }
 
 // PutSite replaces the catalog's record of the site with a changed copy, and returns that with its new token. It fails with
 // catalog.ErrConflict if the record has changed since the copy was made.

@@ -310,6 +310,32 @@ func TestStandbyRemovesDataOnlyAfterStoringManifest(t *testing.T) {
 	})
 }
 
+func TestStandbyRemovesErasedKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := faultbucket.New()
+		c, s := newInMemory(t, bucket), newSite(t, bucket)
+		f := s.follow()
+		c.putPadded("x-secret", "a", "b", "c", "x-secret") // in a sealed segment and in the open one
+		c.publish(0)
+		if must(t, f.Round(t.Context())); !s.diskHas("x-secret") {
+			t.Fatal("the standby lacks the record")
+		}
+		_, err := c.Admin().EraseKeys(t.Context(), "orders", []byte("x"))
+		must(t, err)
+		_, err = c.Admin().Erase(t.Context(), client.EraseOptions{})
+		must(t, err)
+		c.awaitTexts("a b c")
+		c.publish(0)
+		if must(t, f.Round(t.Context())); s.diskHas("x-secret") {
+			t.Error("the standby's disk has an erased value")
+		}
+		must(t, f.Close())
+		_, err = s.promote(forced)
+		must(t, err)
+		openInMemory(t, s.disk, nil).awaitTexts("a b c")
+	})
+}
+
 func TestStandbyAndRecoveryOutlastPruning(t *testing.T) {
 	withSites(t, func(t *testing.T, c *cluster, bucket *faultbucket.Bucket, _ *site) {
 		c.alterOrders(client.TopicSettings{"local-bytes": "1"}) // the pieces of tiered segments are pruned
@@ -359,7 +385,13 @@ func TestStandbyFollowsPartialManifestsOnlyIfAsked(t *testing.T) {
 				bucket.Remove(key)
 			}
 		}
-		wantFailure(t, s.round(), status.Unavailable, "topic audit")
+		<-time.After(5 * time.Minute)
+		f := s.follow()
+		wantFailure(t, f.Round(t.Context()), status.Unavailable, "topic audit")
+		if lag := standbyMetric(t, f, "lag_seconds"); lag < 360 {
+			t.Errorf("the lag is %v s, want the age of the last complete manifest", lag)
+		}
+		must(t, f.Close())
 		s.wantRecords(5)
 		s.Partial = true
 		must(t, s.round())
@@ -500,11 +532,7 @@ func TestStandbyDrillChangesNothingInBucket(t *testing.T) {
 			must(t, s.round())
 			_, err := s.promote(standby.PromoteOptions{Drill: true})
 			must(t, err)
-			guarded, err := standby.GuardBucket(s.disk, s.Dir, bucket)
-			if !share {
-				wantFailure(t, err, status.InvalidArgument, "is a drill")
-			}
-			drill := openInMemory(t, s.disk, guarded)
+			drill := openInMemory(t, s.disk, bucket)
 			drill.n = 20
 			drill.publish(8)
 			drill.checkOrders("orders", client.FromStart(), 0, 28)

@@ -55,6 +55,7 @@ func (c PutAccess) apply(s *State) (Result, error) {
 	case !remove && s.access.bytes+len(c.Entry.Value) > MaxAccessBytes:
 		return Result{}, status.New(status.LimitReached, "ACL entries would exceed the total size limit of %d MiB", MaxAccessBytes>>20)
 	}
+	s.outdateFinal(c)
 	if s.accessToken = c.Token; remove {
 		s.access = s.access.Without(c.Entry.Name)
 	} else {

@@ -3,6 +3,7 @@ package catalog
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
@@ -39,7 +40,7 @@ type Site struct {
 	StoredBy  ident.Incarnation
 	// AwaitsNodes is set from a promotion until enough nodes have joined.
 	AwaitsNodes bool
-	// Token is the idempotency token of the last PutSite.
+	// Token is the idempotency token of the last change.
 	Token ident.Incarnation
 }
 
@@ -52,6 +53,12 @@ func (s Site) Stopped(now ident.Timestamp) Site {
 		s.Mode, s.Since = s.Mode+1, now
 	}
 	return s
+}
+
+// Superseded returns s for a cluster that has found the marker of a standby.
+func (s Site) Superseded(now ident.Timestamp) Site {
+	s.Promoted = true
+	return s.Stopped(now)
 }
 
 // Resumed returns s for a writable cluster.
@@ -112,14 +119,34 @@ func (c NoteWriteMode) apply(s *State) (Result, error) {
 // LastBackupEntry names the access entry with the time of the last backup.
 const LastBackupEntry = "last-backup"
 
-// needsWritable reports whether a read-only cluster rejects a command, because users would miss its effect on the standby, or because it
-// removes records. Failovers, repairs and changes of the nodes continue.
-func needsWritable(c Command) bool {
-	switch c := c.(type) {
+// DrillEntry names the access entry that only a drill has. It lists the locations of the primary's buckets, one on each line.
+const DrillEntry = "drill-of"
+
+// DrillOf returns that entry.
+func DrillOf(locations []string) Access {
+	return Access{Name: DrillEntry, Value: []byte(strings.Join(locations, "\n"))}
+}
+
+// IsDrillOf reports whether the cluster is a drill whose primary has the bucket at location.
+func (s *State) IsDrillOf(location string) bool {
+	e := s.access.Get(DrillEntry)
+	return e != nil && slices.Contains(strings.Split(string(e.Value), "\n"), location)
+}
+
+// outdateFinal makes a read-only cluster write another final manifest, which has the change c. The new token also stops a writer that has
+// read the access entries before c.
+func (s *State) outdateFinal(c PutAccess) {
+	if s.site.Mode.ReadOnly() && c.Entry.Name != LastBackupEntry {
+		s.site.StoredBy, s.site.Token = ident.Incarnation{}, c.Token
+	}
+}
+
+// NeedsWritable reports whether a read-only cluster rejects a command, because users would miss its effect on the standby, or because it
+// removes records. Failovers, repairs and changes of the nodes continue. Package access decides for PutAccess, whose values are opaque here.
+func NeedsWritable(c Command) bool {
+	switch c.(type) {
 	case CreateTopic, AlterTopic, DeleteTopic, OpenSession, Split, Merge, Trim, RaiseFloors, EraseKeys, BeginReplace, CommitReplace:
 		return true
-	case PutAccess:
-		return c.Entry.Name != LastBackupEntry
 	}
 	return false
 }

@@ -79,7 +79,7 @@ func empty() *State {
 // Apply applies a command. An error is a *status.Error or wraps ErrConflict or ErrMalformed, and leaves the
 // state unchanged.
 func (s *State) Apply(c Command) (Result, error) {
-	if s.site.Mode.ReadOnly() && needsWritable(c) {
+	if s.site.Mode.ReadOnly() && NeedsWritable(c) {
 		return Result{}, ErrReadOnly
 	}
 	return c.apply(s)

@@ -19,6 +19,9 @@ import (
 // store failure, the error code gives the outcome: status.Unavailable means that the command was not and will
 // not be applied, while status.Unknown and status.StoreFailed mean that it may be.
 func (c *Control) Propose(ctx context.Context, cmd catalog.Command) (catalog.Result, error) {
+	if c.suspended.Load() && catalog.NeedsWritable(cmd) {
+		return catalog.Result{}, catalog.ErrReadOnly
+	}
 	b, err := catalog.MarshalCommand(cmd)
 	if err != nil {
 		return catalog.Result{}, err

@@ -19,6 +19,7 @@ package controlplane
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -32,6 +33,8 @@ type Control struct {
 	driver  *Driver
 	shards  *shards
 	forward func(ctx context.Context, leader ident.StoreID, v catalog.Vnode, token multiraft.Token, command []byte) error
+	// suspended is set by SuspendWrites.
+	suspended atomic.Bool
 }
 
 // Open loads the catalog from the store's log, or bootstraps an empty one with cfg.Voters as its members.
@@ -65,6 +68,12 @@ func (c *Control) ViewRoot(f func(*catalog.State)) {
 
 // WriteMode returns the newest mode that any local vnode has. It costs one atomic load.
 func (c *Control) WriteMode() catalog.WriteMode { return catalog.WriteMode(c.shards.mode.Load()) }
+
+// ReadOnly reports whether this node rejects writes.
+func (c *Control) ReadOnly() bool { return c.suspended.Load() || c.WriteMode().ReadOnly() }
+
+// SuspendWrites makes this process reject writes whatever the catalog's mode, or ends that.
+func (c *Control) SuspendWrites(on bool) { c.suspended.Store(on) }
 
 // Site returns the root vnode's record of the site.
 func (c *Control) Site() (site catalog.Site) {

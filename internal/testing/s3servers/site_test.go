@@ -150,10 +150,10 @@ func (s *site) awaitManifest() {
 }
 
 // follow starts the follower, and waits until it has caught up.
-func (s *site) follow(primary *site) {
+func (s *site) follow(primary *site, flags ...string) {
 	s.t.Helper()
-	s.follower = launch(s.t, s.dir+"/follower.log", s.env,
-		os.Getenv("QUIRE"), "standby", "follow", primary.bucket, "--data", s.data(0), "--http", s.addr(0, httpPort))
+	line := []string{os.Getenv("QUIRE"), "standby", "follow", primary.bucket, "--data", s.data(0), "--http", s.addr(0, httpPort)}
+	s.follower = launch(s.t, s.dir+"/follower.log", s.env, append(line, flags...)...)
 	s.catchUp()
 }
 

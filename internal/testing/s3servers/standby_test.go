@@ -86,9 +86,12 @@ func TestStandbyRunbook(t *testing.T) {
 	t.Log("the old primary returns")
 	primary.bucket = bucket
 	primary.serve()
-	eventually(t, "the old primary to become read-only", func() error {
-		if _, err := primary.get("/readyz"); err == nil || !strings.Contains(err.Error(), "read-only") {
-			return fmt.Errorf("its readiness is %w", err)
+	if _, err := primary.get("/readyz"); err == nil {
+		t.Error("the old primary is ready")
+	}
+	eventually(t, "the old primary to record the promotion", func() error {
+		if out := primary.quire("cluster", "read-only"); !strings.Contains(out, "promoted") {
+			return errors.New(out)
 		}
 		return nil
 	})
@@ -99,6 +102,54 @@ func TestStandbyRunbook(t *testing.T) {
 		t.Error("the old primary accepted a write")
 	}
 	primary.wantOrders("a b c lost")
+}
+
+func TestStandbySharesTieredRecords(t *testing.T) {
+	store := startStore(t, startGarage)
+	primary, standby, drill := startPrimary(t, store), newSite(t, store), newSite(t, store)
+	primary.quire("topic", "set", "orders", "segment-bytes=64KiB", "local-bytes=1")
+	var orders []string
+	for range 40 {
+		orders = append(orders, randomHex(16<<10))
+		primary.order(orders[len(orders)-1])
+	}
+	bucket := store.open(t, primary.bucket, store.secret, nil)
+	count := func(part string) (n int) {
+		for o, err := range bucket.List(t.Context(), "") {
+			if must(t, err); strings.Contains(o.Key, part) {
+				n++
+			}
+		}
+		return n
+	}
+	eventually(t, "tiered segments", func() error {
+		if n := count("/segments/"); n < 8 {
+			return fmt.Errorf("the bucket has %d", n)
+		}
+		return nil
+	})
+	standby.follow(primary, "--share-bucket")
+	standby.stopFollower()
+
+	_, err := output(t.Context(), nil, "cp", "-a", standby.data(0), drill.data(0))
+	must(t, err)
+	drill.bucket, standby.bucket = primary.bucket, primary.bucket
+	drill.promote("--drill")
+	drill.wantOrders(strings.Join(orders, " "))
+	drill.kill()
+	if heirs, clusters := count("/heirs/"), count("/heartbeat"); heirs != 0 || clusters != 1 {
+		t.Errorf("after the drill, the bucket has %d heirs and %d clusters, want only the primary", heirs, clusters)
+	}
+
+	primary.quire("cluster", "read-only", "on")
+	standby.promote()
+	primary.kill()
+	if n := count("/heirs/"); n != 1 {
+		t.Errorf("the bucket has %d heirs, want the promoted cluster", n)
+	}
+	standby.order("new")
+	standby.wantOrders(strings.Join(orders, " ") + " new")
+	standby.awaitManifest()
 }
 
 // The same clients write and read throughout. Each switchover after the first is a failback, into empty directories.
