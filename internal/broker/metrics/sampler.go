@@ -83,7 +83,7 @@ func NewSampler(source Source) *Sampler {
 	return &Sampler{
 		source: source,
 		complete: prometheus.NewDesc("quire_measurement_complete",
-			"1 if all gauges of the source (ranges, readers or tenants) were measured, 0 if some are omitted.", nil, labels),
+			"1 if all gauges of the source (ranges, readers, tenants or kafka_transactions) were measured, 0 if some are omitted.", nil, labels),
 		age: prometheus.NewDesc("quire_measurement_age_seconds",
 			"Time since the exported gauges of the source were measured, in seconds.", nil, labels),
 	}

@@ -171,6 +171,14 @@ const (
 	TypeReadOnlyResponse Type = 145
 )
 
+// Frame types of kafkatxns.proto.
+const (
+	TypeKafkaTransactionsRequest      Type = 164
+	TypeKafkaTransactionsResponse     Type = 165
+	TypeAbortKafkaTransactionRequest  Type = 166
+	TypeAbortKafkaTransactionResponse Type = 167
+)
+
 // Frame types of jobs.proto.
 const (
 	TypeJobRequest  Type = 98
@@ -307,6 +315,14 @@ var requests = index(
 	row[quirev1.CommitRequest, quirev1.CommitResponse](TypeCommitRequest, Traits{
 		Class: Direct, Payload: true, Feature: feature.Transactions, FeatureName: "transactions", Retry: RetryTransaction, Mutates: true,
 	}).refinedBy(refineCommit),
+
+	// The transactions of Kafka producers.
+	row[quirev1.KafkaTransactionsRequest, quirev1.KafkaTransactionsResponse](TypeKafkaTransactionsRequest, Traits{
+		Class: Interruptible, Feature: feature.KafkaTxns, FeatureName: "Kafka transactions", Retry: RetryAlways,
+	}),
+	row[quirev1.AbortKafkaTransactionRequest, quirev1.AbortKafkaTransactionResponse](TypeAbortKafkaTransactionRequest, Traits{
+		Class: Interruptible, Feature: feature.KafkaTxns, FeatureName: "Kafka transactions", Mutates: true,
+	}), // a retry could not tell its own abort from a commit
 
 	// The cluster.
 	row[quirev1.ClusterStatusRequest, quirev1.ClusterStatusResponse](TypeClusterStatusRequest, Traits{Retry: RetryAlways}).refinedBy(refineClusterStatus),

@@ -216,6 +216,10 @@ type NodeUsage struct {
 	ErasureDelay string `protobuf:"bytes,25,opt,name=erasure_delay,json=erasureDelay,proto3" json:"erasure_delay,omitempty"`
 	// Level 10: the limits at which the node has turned clients away in the last minute.
 	LimitsReached []string `protobuf:"bytes,26,rep,name=limits_reached,json=limitsReached,proto3" json:"limits_reached,omitempty"`
+	// Level 10: how many partitions that the node leads are at their limit of aborted Kafka transactions, and the first of them.
+	AbortLimitPartitions uint32 `protobuf:"varint,27,opt,name=abort_limit_partitions,json=abortLimitPartitions,proto3" json:"abort_limit_partitions,omitempty"`
+	AbortLimitTopic      string `protobuf:"bytes,28,opt,name=abort_limit_topic,json=abortLimitTopic,proto3" json:"abort_limit_topic,omitempty"`
+	AbortLimitPartition  uint32 `protobuf:"varint,29,opt,name=abort_limit_partition,json=abortLimitPartition,proto3" json:"abort_limit_partition,omitempty"`
 	// Level 9, and only between brokers.
 	Credentials   *NodeCredentials `protobuf:"bytes,40,opt,name=credentials,proto3" json:"credentials,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -390,6 +394,27 @@ func (x *NodeUsage) GetLimitsReached() []string {
 		return x.LimitsReached
 	}
 	return nil
+}
+
+func (x *NodeUsage) GetAbortLimitPartitions() uint32 {
+	if x != nil {
+		return x.AbortLimitPartitions
+	}
+	return 0
+}
+
+func (x *NodeUsage) GetAbortLimitTopic() string {
+	if x != nil {
+		return x.AbortLimitTopic
+	}
+	return ""
+}
+
+func (x *NodeUsage) GetAbortLimitPartition() uint32 {
+	if x != nil {
+		return x.AbortLimitPartition
+	}
+	return 0
 }
 
 func (x *NodeUsage) GetCredentials() *NodeCredentials {
@@ -1803,7 +1828,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05topic\x18\a \x01(\tR\x05topic\"\xdf\x06\n" +
+	"\x05topic\x18\a \x01(\tR\x05topic\"\xf5\a\n" +
 	"\tNodeUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1827,7 +1852,10 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x10key_index_tenant\x18\x11 \x01(\tR\x0ekeyIndexTenant\x124\n" +
 	"\brecovery\x18\x18 \x01(\v2\x18.quire.v1.RecoveryStatusR\brecovery\x12#\n" +
 	"\rerasure_delay\x18\x19 \x01(\tR\ferasureDelay\x12%\n" +
-	"\x0elimits_reached\x18\x1a \x03(\tR\rlimitsReached\x12;\n" +
+	"\x0elimits_reached\x18\x1a \x03(\tR\rlimitsReached\x124\n" +
+	"\x16abort_limit_partitions\x18\x1b \x01(\rR\x14abortLimitPartitions\x12*\n" +
+	"\x11abort_limit_topic\x18\x1c \x01(\tR\x0fabortLimitTopic\x122\n" +
+	"\x15abort_limit_partition\x18\x1d \x01(\rR\x13abortLimitPartition\x12;\n" +
 	"\vcredentials\x18( \x01(\v2\x19.quire.v1.NodeCredentialsR\vcredentials\"\xaa\x02\n" +
 	"\x0fNodeCredentials\x12\x1a\n" +
 	"\baccepted\x18\x01 \x03(\tR\baccepted\x12\x1f\n" +

@@ -145,6 +145,29 @@ func (m *NodeUsage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xc2
 	}
+	if m.AbortLimitPartition != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AbortLimitPartition))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xe8
+	}
+	if len(m.AbortLimitTopic) > 0 {
+		i -= len(m.AbortLimitTopic)
+		copy(dAtA[i:], m.AbortLimitTopic)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.AbortLimitTopic)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xe2
+	}
+	if m.AbortLimitPartitions != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AbortLimitPartitions))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xd8
+	}
 	if len(m.LimitsReached) > 0 {
 		for iNdEx := len(m.LimitsReached) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.LimitsReached[iNdEx])
@@ -1635,6 +1658,16 @@ func (m *NodeUsage) SizeVT() (n int) {
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if m.AbortLimitPartitions != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.AbortLimitPartitions))
+	}
+	l = len(m.AbortLimitTopic)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.AbortLimitPartition != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.AbortLimitPartition))
+	}
 	if m.Credentials != nil {
 		l = m.Credentials.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -2990,6 +3023,76 @@ func (m *NodeUsage) UnmarshalVT(dAtA []byte) error {
 			}
 			m.LimitsReached = append(m.LimitsReached, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
+		case 27:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AbortLimitPartitions", wireType)
+			}
+			m.AbortLimitPartitions = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AbortLimitPartitions |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 28:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AbortLimitTopic", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.AbortLimitTopic = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 29:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AbortLimitPartition", wireType)
+			}
+			m.AbortLimitPartition = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AbortLimitPartition |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 40:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Credentials", wireType)
