@@ -68,12 +68,18 @@ var (
 	ReadKeys = &Ordered{Spec{Number: 24, Name: "a batch of key reads", Idempotent: true}}
 	// Deliver applies the effects of transactions in its payload: ProduceRequest and an encoded outbox.Receipt.
 	Deliver = &Ordered{Spec{Number: 29, Name: "applying a transaction", Lane: peer.Bulk, Idempotent: true}}
+	// PartitionStep logs a begin or a marker: PartitionStepRequest and an empty ProduceResponse. Nodes at the floor do not serve it.
+	PartitionStep = &Ordered{Spec{Number: 40, Name: "a step of a Kafka transaction", Lane: peer.Bulk, Idempotent: true}}
 )
 
 // Methods of a range's leader.
 var (
 	// HighWatermark returns the committed end of a range, optionally after waiting for it to advance.
 	HighWatermark = method[peerpb.ReachRequest, peerpb.ReachResponse](Spec{Number: 9, Name: "a high watermark", Timeout: CallTimeout, Idempotent: true})
+	// PartitionTxns lists the transactional producers of a partition. Nodes at the floor do not serve it.
+	PartitionTxns = method[peerpb.PartitionTxnsRequest, peerpb.PartitionTxnsResponse](Spec{
+		Number: 41, Name: "the transactions of a partition", Lane: peer.Bulk, Timeout: CallTimeout, Idempotent: true,
+	})
 	// Reshape splits, merges or rolls ranges. A repeated request would do so again.
 	Reshape = method[peerpb.ReshapeRequest, peerpb.Done](Spec{Number: 13, Name: "a split, merge or roll"})
 	// TakeOver asks a replica to become the leader. A repeated request could depose its successor.

@@ -124,3 +124,8 @@ func (t *Topic) retentionEvicts(info *catalog.Topic) bool {
 func (b *Manager) enableReadOnly(ctx context.Context) error {
 	return b.Enable(ctx, feature.ReadOnly, "making the cluster read-only")
 }
+
+// enableKafkaTxns locks the nodes that lack feature.KafkaTxns out of the cluster for good. They would show aborted records.
+func (t *Topic) enableKafkaTxns(ctx context.Context) error {
+	return t.b.Enable(ctx, feature.KafkaTxns, "Kafka's transactions")
+}

@@ -27,6 +27,8 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 		method, payload = rpc.Deliver, a.Delivery.Encode()
 	case a.Kind == leader.AppendKeyOps:
 		method, req = r.keyRequest(&a)
+	case a.Kind == leader.AppendTxnStep:
+		method, req = rpc.PartitionStep, stepRequest(r, a.Step)
 	case a.Kind == leader.AppendFence:
 		produce.FenceProducer, produce.FenceSession = a.Producer().ID[:], a.Producer().Session
 	default:
@@ -57,6 +59,9 @@ func (r *Range) onForwardResponse(a leader.Append, m peer.Message, err error) {
 		// the append in another goroutine.
 		r.b.continueAppend(&a, func() { r.b.RejectAppend(&a, err) })
 		return
+	}
+	if code == status.Unknown && a.Kind == leader.AppendTxnStep {
+		code, a.Ambiguous = status.Unavailable, true // a step is idempotent
 	}
 	if code == status.Unavailable || code == status.Unknown && a.Producer() != nil {
 		if code == status.Unknown {

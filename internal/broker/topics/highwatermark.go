@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/replication/replica"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 )
 
 // highWatermark is this broker's view of the committed end of a range, which it learns from the leader or from the local
@@ -138,7 +139,7 @@ func (s topicReads) SyncWatermarks(ctx context.Context) error {
 func (s topicReads) SyncWatermarksIn(ctx context.Context, keyRanges []keyspace.KeyRange) error {
 	t := s.t
 	t.Refresh()
-	if t.b.cluster == nil {
+	if t.b.cluster == nil && s.LeasedIn(keyRanges) {
 		return nil
 	}
 	limit := LeaderReadTimeout
@@ -151,7 +152,7 @@ func (s topicReads) SyncWatermarksIn(ctx context.Context, keyRanges []keyspace.K
 		activeRanges := t.state.Load().activeRanges
 		var asked errgroup.Group
 		for _, r := range activeRanges {
-			if r.highWatermark.replicatedIn(keyRanges) {
+			if r.highWatermark.needsLeaderIn(keyRanges) {
 				asked.Go(func() error { return r.highWatermark.sync(ctx) })
 			}
 		}
@@ -170,30 +171,34 @@ func (s topicReads) SyncWatermarksIn(ctx context.Context, keyRanges []keyspace.K
 // them.
 func (s topicReads) LeasedIn(keyRanges []keyspace.KeyRange) bool {
 	t := s.t
-	if t.b.cluster == nil {
+	if t.b.cluster == nil && !t.Info().KafkaTxns {
 		return true
 	}
 	t.Refresh()
 	state := t.state.Load()
 	for _, r := range state.activeRanges {
-		if r.highWatermark.replicatedIn(keyRanges) && !r.highWatermark.leased() {
+		if r.highWatermark.needsLeaderIn(keyRanges) && !r.highWatermark.leased() {
 			return false
 		}
 	}
 	return t.state.Load() == state
 }
 
-// replicatedIn reports whether the range overlaps one of the key ranges and has an open segment on another store.
-func (x *highWatermark) replicatedIn(keyRanges []keyspace.KeyRange) bool {
+// needsLeaderIn is like needsLeader, but false unless the range overlaps one of the key ranges.
+func (x *highWatermark) needsLeaderIn(keyRanges []keyspace.KeyRange) bool {
 	overlaps := slices.ContainsFunc(keyRanges, func(k keyspace.KeyRange) bool {
 		_, ok := k.Intersect(x.r.keyRange)
 		return ok
 	})
-	if !overlaps {
-		return false
-	}
-	open := x.r.Catalog().Open
-	return open != nil && !open.OnlyOn(x.r.b.owner.Store)
+	return overlaps && x.needsLeader()
+}
+
+// needsLeader reports whether only the leader can tell what readers must see. The store can if it has the only replica of the open segment,
+// but it knows nothing of Kafka's transactions.
+func (x *highWatermark) needsLeader() bool {
+	r := x.r
+	open := r.Catalog().Open
+	return open != nil && (r.b.cluster != nil && !open.OnlyOn(r.b.owner.Store) || r.view.lagsLeader() && !r.t.Gone())
 }
 
 // leased reports whether this process leads the range with a valid read lease, and is writing to the same open
@@ -207,7 +212,7 @@ func (x *highWatermark) leased() bool {
 	part.Lock()
 	defer part.Unlock()
 	open, _, serving := part.Committed()
-	return serving && seen != nil && seen.ID == open.ID && part.Leased()
+	return serving && seen != nil && seen.ID == open.ID && part.Leased() && !x.r.view.lagsLeader()
 }
 
 // LearnFromReplicas raises the high watermarks to the commit offsets of this store's replicas.
@@ -252,17 +257,16 @@ func (x *highWatermark) fromReplica() (now logreader.HighWatermark, ok bool) {
 // sync blocks until the range's high watermark includes every append acknowledged before the call.
 func (x *highWatermark) sync(ctx context.Context) error {
 	r := x.r
-	needsLeader := func() bool {
-		open := r.Catalog().Open
-		return open != nil && !open.OnlyOn(r.b.owner.Store)
-	}
-	if !needsLeader() {
+	if !x.needsLeader() {
 		return nil
 	}
+	spans := r.view.spans()
 	return rpc.HighWatermark.OnLeader(ctx, r.b.rpc, rpc.LeaderCall[*peerpb.ReachRequest, *peerpb.ReachResponse]{
-		Range: r, Local: r.confirmLeadership, Request: x.request, Response: x.apply, Retry: rpc.RetryAlways,
+		Range: r, Local: r.confirmLeadership, Retry: rpc.RetryAlways,
+		Request:  func() *peerpb.ReachRequest { return x.request(spans) },
+		Response: func(ctx context.Context, m *peerpb.ReachResponse) error { return x.apply(ctx, m, spans) },
 		Resolve: func() (rpc.Range, error) {
-			if r.t.Refresh(); !needsLeader() {
+			if r.t.Refresh(); !x.needsLeader() {
 				return nil, nil
 			}
 			return r, nil
@@ -270,10 +274,10 @@ func (x *highWatermark) sync(ctx context.Context) error {
 	})
 }
 
-// apply records the high watermark and load from a leader's response. If the response refers to a
+// apply records the high watermark, view and load from a leader's response. If the response refers to a
 // segment that is not in the local catalog yet, it syncs the catalog first, because the segment cannot be read
-// without its entry.
-func (x *highWatermark) apply(ctx context.Context, m *peerpb.ReachResponse) error {
+// without its entry. spans are those that the request has named.
+func (x *highWatermark) apply(ctx context.Context, m *peerpb.ReachResponse, spans kafkatxn.Spans) error {
 	r := x.r
 	now := logreader.HighWatermark{Open: ident.SegmentID(m.Segment), End: ident.Offset(m.End), Users: m.Users, Bytes: m.Bytes}
 	if !x.catalogHasSegment(now.Open) {
@@ -283,10 +287,11 @@ func (x *highWatermark) apply(ctx context.Context, m *peerpb.ReachResponse) erro
 		r.t.Refresh()
 	}
 	r.loadFromPB(m)
-	if x.advance(now) {
+	changed, err := r.view.apply(ctx, m.View, spans)
+	if x.advance(now) || changed {
 		r.t.log.Notifier.Notify()
 	}
-	return nil
+	return err
 }
 
 // catalogHasSegment reports whether the local catalog has caught up with the creation of the given segment.
@@ -299,7 +304,7 @@ func (x *highWatermark) catalogHasSegment(id ident.SegmentID) bool {
 // SyncRange blocks until this broker's view of a range includes every append acknowledged before the call. For
 // a range that was split or merged, it only brings the catalog up to date.
 func (t *Topic) SyncRange(ctx context.Context, id ident.RangeID) error {
-	if t.Refresh(); t.b.cluster == nil {
+	if t.Refresh(); t.b.cluster == nil && !t.Info().KafkaTxns {
 		return nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, LeaderReadTimeout, leader.ErrNoLeader)
@@ -321,6 +326,6 @@ func (t *Topic) SyncRange(ctx context.Context, id ident.RangeID) error {
 }
 
 // request returns a request that the leader answers without waiting.
-func (x *highWatermark) request() *peerpb.ReachRequest {
-	return &peerpb.ReachRequest{Topic: x.r.t.id[:], Range: uint64(x.r.id)}
+func (x *highWatermark) request(known kafkatxn.Spans) *peerpb.ReachRequest {
+	return &peerpb.ReachRequest{Topic: x.r.t.id[:], Range: uint64(x.r.id), KnownSpans: known.Digest()}
 }

@@ -40,9 +40,13 @@ func (r *Range) LockForRead(ctx context.Context) (*replica.Driver, error) {
 }
 
 // confirmLeadership reports whether this process is still the leader. If it should be the leader but is not
-// yet, it starts to acquire leadership. After a false result the caller should refresh the topic and retry.
+// yet, it starts to acquire leadership. A leader of Kafka transactions counts only once it has recovered them. After a false result the caller should refresh the topic and retry.
 func (r *Range) confirmLeadership(ctx context.Context) (bool, error) {
-	return r.ConfirmReadAndUnlock(ctx, r.lock(), ByLease)
+	ok, err := r.ConfirmReadAndUnlock(ctx, r.lock(), ByLease)
+	if ok && r.view.lagsLeader() {
+		return false, r.WaitForChange(ctx, nil)
+	}
+	return ok, err
 }
 
 // ConfirmReadAndUnlock reports whether a lookup that the caller made under the range lock is linearizable,

@@ -17,6 +17,9 @@ func (s leaderEnv) Topic() *catalog.Topic { return s.r.t.Info() }
 // Present reads the range directly from the local catalog, which may be newer than the topic's snapshot.
 func (s leaderEnv) Present() *catalog.Range { return s.r.b.catalogRange(s.r.t.id, s.r.id) }
 
+// Timeline returns the catalog's timeline.
+func (s leaderEnv) Timeline() uint64 { return s.r.b.Timeline() }
+
 // Now returns the wall-clock time.
 func (s leaderEnv) Now() ident.Timestamp { return s.r.b.clock.Timestamp() }
 

@@ -154,6 +154,7 @@ func (t *Topic) maintain(now ident.Timestamp, clockOK bool) (next ident.Timestam
 			r.maintenance.run(state.Info, now, clockOK)
 		}
 		next = min(next, r.maintenance.deadline(s))
+		r.view.prune(state.Info)
 		// Catch up the follower index after the range was marked idle, so that records that arrive meanwhile trigger
 		// maintenance again.
 		if t.b.cluster != nil && state.Info.ReadByKey() && !r.followerIndex.catchUp() {

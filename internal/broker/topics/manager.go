@@ -11,7 +11,7 @@
 //     (scheduler, retryTimer, placer, catalogWatcher and diskGuard, and packages deleter and savedcommits).
 //   - Per topic: retention, segmentAges and topicReads.
 //   - Per range: highWatermark, leaderWatcher, followerIndex, rangeMemory, rangeMaintenance, rangePlacement,
-//     rangeCompaction and rangeErasure.
+//     rangeCompaction, rangeErasure, rangeView and rangeResolver.
 //
 // # Driving a leader
 //
@@ -161,6 +161,7 @@ type Manager struct {
 	sessions     Sessions
 	proximity    proximity
 	census       LeaderCensus
+	txns         brokerTxns
 	// compactionSem allows one compaction job at a time on this broker.
 	compactionSem *semaphore.Weighted
 	pace          compactionPace

@@ -111,8 +111,8 @@ func (p Partition) AppendConverted(pieces [][]byte, done func(leader.Result, err
 
 // Current reports, without blocking, whether the known high watermark includes every acknowledged append.
 func (p Partition) Current() bool {
-	b := p.r.b
-	return b.cluster == nil || p.Range().Open.OnlyOn(b.owner.Store) || p.active().highWatermark.leased()
+	r := p.active()
+	return (!r.highWatermark.needsLeader() || r.highWatermark.leased()) && r == p.active()
 }
 
 // Sync blocks until the known high watermark includes every append that was acknowledged before the call. Unlike the

@@ -29,6 +29,8 @@ func (s peerServer) register() {
 	replicas := replicaServer{b.store}
 	rpc.Produce.Handle(b.rpc, s.handleProduce)
 	rpc.Deliver.Handle(b.rpc, s.handleDelivery)
+	rpc.PartitionStep.Handle(b.rpc, s.handleStep)
+	rpc.PartitionTxns.Handle(b.rpc, s.handlePartitionTxns)
 	rpc.WriteKey.Handle(b.rpc, s.handleKeyWrites)
 	rpc.WriteKeys.Handle(b.rpc, s.handleKeyWrites)
 	rpc.HighWatermark.Handle(b.rpc, s.handleHighWatermark)
@@ -173,10 +175,16 @@ func (s peerServer) handleHighWatermark(ctx context.Context, q *peerpb.ReachRequ
 			return nil, errors.Join(err, leader.ErrNotLeader)
 		}
 		now := r.t.highWatermarkOf(cr)
+		known, view := leader.Position{Segment: ident.SegmentID(q.KnownSegment), End: ident.Offset(q.KnownEnd)}, r.view.load()
+		isNews := now.Open != known.Segment || now.End > known.End
+		if r.view.used() { // the caller's readers get no further than the view
+			isNews = view != nil && known.Before(view.at)
+		}
 		left := time.Until(until)
-		if left <= 0 || uint64(now.Open) != q.KnownSegment || uint64(now.End) > q.KnownEnd {
+		if left <= 0 || isNews {
 			res := &peerpb.ReachResponse{
 				Segment: uint64(now.Open), End: uint64(now.End), Users: now.Users, Bytes: now.Bytes, Carried: r.hasSnapshot(),
+				View: view.message(q.KnownSpans),
 			}
 			r.loadToPB(res)
 			return res, nil

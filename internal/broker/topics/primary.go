@@ -24,7 +24,8 @@ func (p primary) Release() func() {
 	}
 	r.memory.chargeProducers()
 	answers := r.leader.Completions()
-	news := r.highWatermark.updateFromLeader(r.localReplica.Load())
+	news := r.view.updateFromLeader() // first, so that it covers the high watermark
+	news = r.highWatermark.updateFromLeader(r.localReplica.Load()) || news
 	if news {
 		r.b.used.add(r.t)
 		r.memory.measureKeys()

@@ -201,6 +201,9 @@ func (t *Topic) inheritState(before, next *topicState) (initialized map[*Range]b
 		if ended[r.id] != nil {
 			continue
 		}
+		if old := before.activeRange(r.keyRange.First); old.keyRange.First == r.keyRange.First {
+			r.view.known.Store(old.view.known.Load()) // so that the partition's stable offset does not go back
+		}
 		cr, _ := next.Info.Range(r.id)
 		var known leader.Parents
 		for _, id := range cr.Parents {
@@ -246,7 +249,7 @@ func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant, led *
 	switch {
 	case !due:
 		return
-	case a.Internal && a.Records == 0, a.Kind == leader.AppendFence:
+	case a.Internal && a.Records == 0, a.Kind == leader.AppendFence, a.Kind == leader.AppendTxnStep:
 	case err != nil:
 		m.ProduceFailed(err)
 	case res.Duplicate:

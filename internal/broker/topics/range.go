@@ -48,12 +48,15 @@ type Range struct {
 	placement     rangePlacement
 	compaction    rangeCompaction
 	erasure       rangeErasure
+	view          rangeView
+	resolver      rangeResolver
 }
 
 func newRange(t *Topic, info *catalog.Topic, cr *catalog.Range) *Range {
 	r := &Range{b: t.b, t: t, id: cr.ID, keyRange: cr.KeyRange}
 	r.highWatermark.r, r.watcher.r, r.followerIndex.r, r.memory.r = r, r, r, r
 	r.maintenance.r, r.placement.r, r.compaction.r, r.erasure.r = r, r, r, r
+	r.view.r, r.resolver.r = r, r
 	r.memory.keyAccount = t.openKeyAccount(info.ReadByKey())
 	r.followerIndex.account = r.memory.keyAccount
 	r.leader = leader.New(leader.Config{

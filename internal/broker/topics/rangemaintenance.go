@@ -34,6 +34,8 @@ func (m *rangeMaintenance) run(t *catalog.Topic, now ident.Timestamp, clockOK bo
 	busy = r.memory.purgeKeys() || busy
 	busy = r.leader.ForgetErasedKeys() || busy
 	busy = r.leader.KeepTime() || busy
+	busy = r.leader.Txns().ForgetSpans() || busy
+	busy = r.resolver.maintain() || busy
 	if r.placement.rolledRecently(part) {
 		return // not idle, so that its placement is checked again later
 	}
@@ -72,12 +74,15 @@ func (m *rangeMaintenance) rollByAge(part *replica.Driver, s catalog.Settings, n
 // never if this store should not lead it. That is when the open segment reaches the roll age, or all its records are past
 // the retention age. A range with keys needs one at once if its log is ahead of the cluster time, because its time passes
 // only under a leader. It also does if its topic may be large enough to compact, because only the key index shows how
-// much has expired.
+// much has expired, and if it may have Kafka transactions, which only a leader resolves and reports.
 func (m *rangeMaintenance) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
 	r := m.r
 	cr := r.Catalog()
 	if cr.Open == nil || r.b.members.LeaderOf(cr) != r.b.owner.Store || r.b.ReadOnly() {
 		return never
+	}
+	if r.t.Info().KafkaTxns {
+		return overdue
 	}
 	seg, ok := r.b.store.Segment(cr.Open.ID)
 	if !ok {

@@ -168,7 +168,7 @@ func (rt *retention) leaderHasSnapshot(cr *catalog.Range) (has bool) {
 			}
 			return true, err
 		},
-		Request: r.highWatermark.request,
+		Request: func() *peerpb.ReachRequest { return r.highWatermark.request(r.view.spans()) },
 		Response: func(_ context.Context, res *peerpb.ReachResponse) error {
 			has = res.Carried
 			return nil

@@ -87,10 +87,10 @@ func (w *leaderWatcher) takeOverForReaders() {
 // poll makes one long-poll request for a new high watermark.
 func (w *leaderWatcher) poll(to ident.StoreID, open *catalog.OpenSegment) error {
 	r := w.r
-	known := r.highWatermark.forSegment(open)
+	known, spans := r.view.limit(leader.Position{Segment: open.ID, End: r.highWatermark.forSegment(open).End}), r.view.spans()
 	req := &peerpb.ReachRequest{
 		Topic: r.t.id[:], Range: uint64(r.id), WaitMs: uint32(leaderPollWait.Milliseconds()),
-		KnownSegment: uint64(known.Open), KnownEnd: uint64(known.End),
+		KnownSegment: uint64(known.Segment), KnownEnd: uint64(known.End), KnownSpans: spans.Digest(),
 	}
 	ctx, cancel := context.WithTimeout(r.b.ctx, leaderPollWait+rpc.CallTimeout)
 	defer cancel()
@@ -98,7 +98,10 @@ func (w *leaderWatcher) poll(to ident.StoreID, open *catalog.OpenSegment) error 
 	if err != nil {
 		return err
 	}
-	return r.highWatermark.apply(ctx, res)
+	if err = r.highWatermark.apply(ctx, res, spans); err == nil && res.View == nil && r.view.used() {
+		return leader.ErrNoLeader // it is recovering, or its catalog is behind
+	}
+	return err
 }
 
 // WakeReaders wakes the waiting readers of all topics.

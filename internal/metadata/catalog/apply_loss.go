@@ -42,6 +42,9 @@ func (s *State) markLost(n *Node, accepted bool) {
 	if i := slices.IndexFunc(s.nodes, func(n *Node) bool { return !n.Lost && !n.Draining }); i >= 0 && accepted {
 		loss.Heir = s.nodes[i].Store
 	}
+	if accepted {
+		s.forkTimeline(n.Process)
+	}
 	s.applyLoss(loss)
 }
 

@@ -128,7 +128,7 @@ func minCommandVersion(c Command) uint32 {
 		return c.Bucket.minVersion()
 	case BeginUpload, CommitUpload, ReleaseReplicas, DateObjects, ForgetObjects:
 		return 9
-	case NoteTimes, rewriteCommand, PutSite, NoteWriteMode:
+	case NoteTimes, rewriteCommand, PutSite, NoteWriteMode, NoteKafkaTxns:
 		return 11
 	case RaiseFloors:
 		return 8
@@ -248,6 +248,8 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_NoteTimes{NoteTimes: noteTimesToPB(c)}
 	case rewriteCommand:
 		c.encode(m)
+	case NoteKafkaTxns:
+		m.Command = &pb.Command_NoteKafkaTxns{NoteKafkaTxns: &pb.NoteKafkaTxns{Topic: idBytes(c.Topic)}}
 	case PutSite:
 		m.Command = &pb.Command_PutSite{PutSite: &pb.PutSite{Site: siteToPB(c.Site), Before: idBytes(c.Before)}}
 	case NoteWriteMode:
@@ -379,6 +381,8 @@ func commandFromPB(m *pb.Command) (Command, error) {
 		c = d.noteTimes(m.NoteTimes)
 	case *pb.Command_SkipEpochs:
 		c = SkipEpochs{Topic: d.id(m.SkipEpochs.Topic), Token: d.id(m.SkipEpochs.Token)}
+	case *pb.Command_NoteKafkaTxns:
+		c = NoteKafkaTxns{d.id(m.NoteKafkaTxns.Topic)}
 	case *pb.Command_PutSite:
 		c = PutSite{d.site(m.PutSite.Site), d.id(m.PutSite.Before)}
 	case *pb.Command_NoteWriteMode:

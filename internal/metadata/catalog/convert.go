@@ -95,7 +95,7 @@ func topicToPB(t *Topic) *pb.Topic {
 	return &pb.Topic{
 		Id: idBytes(t.ID), Name: nameToPB(t.Name), Type: pb.TopicType(t.Type), Settings: settingsToPB(t.Settings),
 		Version: t.Version, Token: idBytes(t.Token), CreatedUs: int64(t.Created), Sessions: t.Sessions, Erased: t.Erased,
-		DeferredReplicas: uint32(t.Deferred.Replicas), DeferredHardSpread: t.Deferred.HardSpread,
+		DeferredReplicas: uint32(t.Deferred.Replicas), DeferredHardSpread: t.Deferred.HardSpread, KafkaTxns: t.KafkaTxns,
 	}
 }
 
@@ -103,7 +103,7 @@ func (d *decoder) topic(m *pb.Topic) *Topic {
 	return &Topic{
 		ID: d.id(m.Id), Name: nameFromPB(m.Name), Type: TopicType(m.Type), Settings: settingsFromPB(m.Settings),
 		Version: m.Version, Token: d.id(m.Token), Created: ident.Timestamp(m.CreatedUs), Sessions: m.Sessions, Erased: m.Erased,
-		Deferred: Deferred{uint8(m.DeferredReplicas), m.DeferredHardSpread},
+		Deferred: Deferred{uint8(m.DeferredReplicas), m.DeferredHardSpread}, KafkaTxns: m.KafkaTxns,
 	}
 }
 

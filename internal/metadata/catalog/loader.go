@@ -136,7 +136,7 @@ func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 	case *pb.SnapshotItem_Header:
 		l.state.cluster, l.state.rebalance = d.id(m.Header.Cluster), ident.SegmentID(m.Header.Rebalance)
 		l.state.pinnedLevel = feature.Level(m.Header.PinnedLevel)
-		l.state.site = d.site(m.Header.Site)
+		l.state.site, l.state.timeline = d.site(m.Header.Site), m.Header.Timeline
 		l.state.accessToken = d.id(m.Header.Access)
 		for _, loss := range m.Header.Losses {
 			l.state.losses = append(l.state.losses, d.loss(loss))
@@ -223,7 +223,7 @@ func (l *Loader) addHeader(h *pb.SnapshotHeader) error {
 	l.state.deletions = h.Deletions
 	l.state.vnode, l.state.depth, l.state.table = Vnode(h.Vnode), int(h.Depth), numbers[Vnode](h.Table)
 	if l.version < 4 && len(h.Cluster) > 0 || l.version < 7 && l.state.sharded() || l.version < l.state.bucket.minVersion() ||
-		l.version < 11 && h.Site != nil {
+		l.version < 11 && (h.Site != nil || h.Timeline != 0) {
 		return errUnknownFields
 	}
 	return nil
@@ -270,7 +270,7 @@ func (l *Loader) addTopic(t *Topic) error {
 	if t.Sessions > 0 && l.version < 3 {
 		return fmt.Errorf("topic %s has sessions, which snapshot version %d does not support", t.Name, l.version)
 	}
-	if l.version < minSettingsVersion(t.Settings) || l.version < 11 && t.Deferred != (Deferred{}) {
+	if l.version < minSettingsVersion(t.Settings) || l.version < 11 && (t.Deferred != (Deferred{}) || t.KafkaTxns) {
 		return fmt.Errorf("topic %s has settings that snapshot version %d does not support", t.Name, l.version)
 	}
 	l.topic, l.rng = t, nil

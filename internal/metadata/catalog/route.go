@@ -33,6 +33,8 @@ func (c *Catalog) Route(cmd Command) Vnode {
 		return c.vnodeOfTopic(cmd.Topic)
 	case SkipEpochs:
 		return c.vnodeOfTopic(cmd.Topic)
+	case NoteKafkaTxns:
+		return c.vnodeOfTopic(cmd.Topic)
 	case NoteTimes:
 		return c.vnodeOfTopic(cmd.Topic)
 	case RaiseFloors:

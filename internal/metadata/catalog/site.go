@@ -145,7 +145,7 @@ func (s *State) outdateFinal(c PutAccess) {
 // removes records. Failovers, repairs and changes of the nodes continue. Package access decides for PutAccess, whose values are opaque here.
 func NeedsWritable(c Command) bool {
 	switch c.(type) {
-	case CreateTopic, AlterTopic, DeleteTopic, OpenSession, Split, Merge, Trim, RaiseFloors, EraseKeys, BeginReplace, CommitReplace:
+	case CreateTopic, AlterTopic, DeleteTopic, OpenSession, Split, Merge, Trim, RaiseFloors, EraseKeys, BeginReplace, CommitReplace, NoteKafkaTxns:
 		return true
 	}
 	return false

@@ -42,6 +42,8 @@ type Restore struct {
 	Taken, Now ident.Timestamp
 	// Random must be drawn anew for each restore.
 	Random ident.Incarnation
+	// Lossless is set if the backup has every write that its cluster has acknowledged. The Timeline then stays.
+	Lossless bool
 }
 
 // SkipIssuedIDs moves the epochs, range IDs, segment IDs and producer sessions of a backup's catalog past those that
@@ -54,6 +56,9 @@ func (s *State) SkipIssuedIDs(r Restore) error {
 		return status.NewPermanent(status.LimitReached,
 			"the backup descends from so many restores that its leader epochs are exhausted: start an empty cluster, "+
 				"and restore the topics into it with `quire backup restore` without --data")
+	}
+	if !r.Lossless {
+		s.forkTimeline(r.Random)
 	}
 	// New topics derive their first epoch from their range ID. Leave 65,536 epochs to the restored topics.
 	s.nextRange = ident.RangeID(epoch/(firstEpoch(1)-1)) + 2

@@ -32,7 +32,7 @@ func (s *State) minVersion() uint32 {
 	if s.hasExpiredTombstones() || s.bucket.minVersion() == 10 {
 		version = 10
 	}
-	if s.site != (Site{}) {
+	if s.site != (Site{}) || s.timeline != 0 {
 		version = 11
 	}
 	for _, t := range s.ordered {
@@ -42,7 +42,7 @@ func (s *State) minVersion() uint32 {
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.Floor != Floor{} }) {
 			version = max(version, 8)
 		}
-		if t.hasTimes() || t.Deferred != (Deferred{}) || t.LastErasure() > 0 || slices.ContainsFunc(t.Ranges, (*Range).needsVersion11) {
+		if t.hasTimes() || t.KafkaTxns || t.Deferred != (Deferred{}) || t.LastErasure() > 0 || slices.ContainsFunc(t.Ranges, (*Range).needsVersion11) {
 			version = max(version, 11)
 		}
 		if _, listed := s.namespace(t.Name); !listed {
@@ -69,7 +69,7 @@ func (s *State) snapshot(version uint32) iter.Seq[[]byte] {
 	view := &State{
 		vnode: s.vnode, depth: s.depth, table: s.table, losses: s.losses, bucket: s.bucket, pinnedLevel: s.pinnedLevel, site: s.site,
 		cluster: s.cluster, nodes: s.nodes, access: s.access, accessToken: s.accessToken, rebalance: s.rebalance, namespaces: s.namespaces, ordered: slices.Clone(s.ordered), tombstones: s.tombstones,
-		deletions: s.deletions, nextRange: s.nextRange, nextSegment: s.nextSegment,
+		deletions: s.deletions, nextRange: s.nextRange, nextSegment: s.nextSegment, timeline: s.timeline,
 	}
 	retired, objects := s.retiredInOrder(), s.RetiredObjects()
 	return func(yield func([]byte) bool) {
@@ -165,7 +165,7 @@ func (s *State) headerItem(version uint32) *pb.SnapshotItem {
 		Version: version, NextRange: uint64(s.nextRange), NextSegment: uint64(s.nextSegment),
 		Deletions: s.deletions, Cluster: idBytes(s.cluster), Rebalance: uint64(s.rebalance), Access: idBytes(s.accessToken),
 		Vnode: uint32(s.vnode), Depth: uint32(s.depth), Table: numbers[uint32](s.table), Bucket: bucketToPB(s.bucket),
-		PinnedLevel: uint32(s.pinnedLevel), Site: siteToPB(s.site),
+		PinnedLevel: uint32(s.pinnedLevel), Site: siteToPB(s.site), Timeline: s.timeline,
 	}
 	losses, _ := s.splitLosses()
 	for _, l := range losses {

@@ -27,6 +27,7 @@ type State struct {
 	rebalance  ident.SegmentID
 	// pinnedLevel is the feature level below which nodes are rejected; see PinLevel.
 	pinnedLevel feature.Level
+	timeline    uint64
 	bucket      *Bucket // nil if the cluster never had one
 	// access holds the access-control entries sorted by name, and accessToken is the token of their last
 	// change.

@@ -23,6 +23,8 @@ type Topic struct {
 	Created ident.Timestamp
 	// Sessions is the number of producer sessions opened so far.
 	Sessions uint64
+	// KafkaTxns is set before the topic's first Kafka transaction. Only then do its readers need the stable offsets.
+	KafkaTxns bool
 	// Deferred holds the settings that wait for more nodes.
 	Deferred Deferred
 	// Erased is the number of finished erasures. Erasures lists the others, whose numbers continue from there.

@@ -75,6 +75,9 @@ func (c *Control) ReadOnly() bool { return c.suspended.Load() || c.WriteMode().R
 // SuspendWrites makes this process reject writes whatever the catalog's mode, or ends that.
 func (c *Control) SuspendWrites(on bool) { c.suspended.Store(on) }
 
+// Timeline returns the root vnode's timeline. It costs one atomic load.
+func (c *Control) Timeline() uint64 { return c.shards.timeline.Load() }
+
 // Site returns the root vnode's record of the site.
 func (c *Control) Site() (site catalog.Site) {
 	c.ViewRoot(func(s *catalog.State) { site = s.Site() })

@@ -19,8 +19,9 @@ type shards struct {
 	catalog *catalog.Catalog
 	recent  recentChanges
 	changed func(Change)
-	// mode is the newest write mode in catalog. It is written under mu, so it is never older than what a reader has seen.
-	mode atomic.Uint64
+	// mode is the newest write mode in catalog, and timeline is the root's. They are written under mu, so they are never older than what a
+	// reader has seen.
+	mode, timeline atomic.Uint64
 }
 
 func (s *shards) machine(id multiraft.GroupID) Machine { return machine{s, VnodeOf(id)} }
@@ -33,7 +34,7 @@ func (s *shards) replace(apply func(*catalog.Catalog) Change) Change {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.catalog = draft
-	s.publishMode()
+	s.publish()
 	s.recent.add(change)
 	return change
 }
@@ -43,14 +44,17 @@ func (s *shards) update(apply func(*catalog.Catalog) Change) Change {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change := apply(s.catalog)
-	if change.Site {
-		s.publishMode()
+	if change.Site || change.All {
+		s.publish()
 	}
 	s.recent.add(change)
 	return change
 }
 
-func (s *shards) publishMode() { s.mode.Store(uint64(s.catalog.WriteMode())) }
+func (s *shards) publish() {
+	s.mode.Store(uint64(s.catalog.WriteMode()))
+	s.timeline.Store(s.catalog.Root().Timeline())
+}
 
 func (s *shards) set(state *catalog.State) {
 	s.replace(func(c *catalog.Catalog) Change {

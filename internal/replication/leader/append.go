@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/internal/state/producers"
@@ -29,6 +30,8 @@ const (
 	AppendFence
 	// AppendKafka appends the batch of a Kafka producer to the range that the producer chose; see AcceptKafka.
 	AppendKafka
+	// AppendTxnStep logs Append.Step, a begin or a marker of a Kafka transaction; see TxnStep.
+	AppendTxnStep
 )
 
 // Append is an append request in flight.
@@ -50,6 +53,8 @@ type Append struct {
 	Done   func(Result, error)
 	// Delivery holds the effects of transactions that an AppendDelivery applies.
 	Delivery *outbox.Delivery
+	// Step belongs to AppendTxnStep.
+	Step *kafkatxn.PartitionStep
 	// Internal is set if the broker itself issued the append. It is not retried automatically.
 	Internal bool
 	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.

@@ -45,6 +45,11 @@ type Position struct {
 	End     ident.Offset
 }
 
+// Before reports whether p precedes q in one range, or in the ranges of one partition.
+func (p Position) Before(q Position) bool {
+	return p.Segment < q.Segment || p.Segment == q.Segment && p.End < q.End
+}
+
 // LastCommit returns the last segment that this process has served, and the end of what it has committed there. It
 // remains valid after the process has lost leadership, and is zero if the process has never led the range.
 func (r *Leader) LastCommit() Position { return r.lastCommit }

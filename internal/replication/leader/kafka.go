@@ -136,6 +136,9 @@ func tryKafka(r *Leader, a *Append, at ident.Timestamp) bool {
 
 func tryKafkaPiece(r *Leader, a *Append, at ident.Timestamp) bool {
 	r.updatePolicy()
+	if a.kafka.mark.Transactional {
+		r.producers.KafkaBase, r.producers.Timeline = kafkaOffset(r.cfg.Env.Topic(), r.cfg.Range, 0), r.cfg.Env.Timeline()
+	}
 	// A segment that was opened before the topic was partitioned may still acknowledge early.
 	p := pending{a: *a, needsQuorum: true}
 	if v := r.producers.EvaluateKafka(&a.kafka.mark, a.Records, at); v.Decision != producers.Append {
@@ -146,8 +149,8 @@ func tryKafkaPiece(r *Leader, a *Append, at ident.Timestamp) bool {
 			r.cfg.Env.Limit("kafka_numbering") // the producer is only slower without it
 		} else if v.Err.Code == status.LimitReached {
 			r.cfg.Env.Limit("producers")
-		} else if v.Err.Code == status.OutOfOrder {
-			// Kafka's producers take this for a loss of data, so it must not come from a deposed leader.
+		} else {
+			// Kafka's producers take this for a loss of data or of their transaction, so it must not come from a deposed leader.
 			err := r.completeRead(p, false, at)
 			return err == nil || r.handleAppendError(a, err)
 		}
@@ -198,8 +201,9 @@ func (c *kafkaCompletion) part(i int) func(Result, error) {
 func (c *kafkaCompletion) outcome() (Result, error) {
 	head, rest := c.results[0], c.results[1]
 	if err := cmp.Or(c.errs[0], c.errs[1]); err != nil {
-		// A rejected sequence keeps its code, because a retry would be rejected again.
-		if code := status.CodeOf(err); (c.errs[0] == nil || c.errs[1] == nil) && code != status.OutOfOrder && code != status.ProducerFenced {
+		// These rejections keep their code, because a retry would be rejected again.
+		isFinal := slices.Contains([]status.Code{status.OutOfOrder, status.ProducerFenced, status.ConditionFailed}, status.CodeOf(err))
+		if (c.errs[0] == nil || c.errs[1] == nil) && !isFinal {
 			err = UnknownOutcome("part of the batch was appended and another part was rejected", err)
 		}
 		return Result{}, err

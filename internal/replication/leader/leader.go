@@ -73,6 +73,8 @@ type Env interface {
 	// Present returns the range's latest catalog entry, which may be newer than the one in Topic, or nil if the
 	// catalog no longer has it.
 	Present() *catalog.Range
+	// Timeline returns the catalog's timeline.
+	Timeline() uint64
 	// Now returns the cluster time, and Elapsed the monotonic time.
 	Now() ident.Timestamp
 	Elapsed() quorum.Instant
@@ -167,6 +169,7 @@ type Leader struct {
 	producers *producers.State
 	snapshot  snapshot
 	disk      diskState
+	txns      txnState
 	// keys is the key index, or nil if the topic has none or it has not been recovered.
 	keys *KeyIndex
 	// endedKeys is the final key index of a range that was split or merged. It is kept only so that the child

@@ -20,7 +20,8 @@ type fakeEnv struct {
 	tail     quorum.Tail
 	batches  [][]byte
 	appended []quorum.Result // pending appends; Outcome is not set yet
-	noLease  bool            // the leader holds no lease
+	timeline uint64
+	noLease  bool // the leader holds no lease
 }
 
 var self = catalog.Owner{Store: ident.StoreID{1}, Process: ident.Incarnation{1}}
@@ -61,6 +62,7 @@ func (w *fakeEnv) settle(r *Leader, fate quorum.AppendOutcome) []Completion {
 
 func (w *fakeEnv) Topic() *catalog.Topic         { return w.topic }
 func (w *fakeEnv) Present() *catalog.Range       { return w.topic.Ranges[0] }
+func (w *fakeEnv) Timeline() uint64              { return w.timeline }
 func (w *fakeEnv) Now() ident.Timestamp          { return w.wallTime }
 func (w *fakeEnv) Elapsed() quorum.Instant       { return quorum.Instant(w.wallTime) * 1000 }
 func (w *fakeEnv) Alive(ident.StoreID) bool      { return true }

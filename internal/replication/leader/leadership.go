@@ -59,6 +59,7 @@ func (r *Leader) Recovered(epoch ident.Epoch, known RecoveredState, err error) b
 		// The recovered key index includes records of later leaders, so this process must resign.
 		r.log.Resign()
 	default:
+		r.txns = txnState{}
 		r.clock = timeofday.LogClock{} // another leader may have appended
 		r.producers, r.keys = known.Producers, known.Keys
 		r.resume()

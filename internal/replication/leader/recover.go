@@ -118,6 +118,7 @@ func (x *Recovery) producersOf(cr *catalog.Range, splits splitStates) (*producer
 // newProducers returns an empty producer state for a range.
 func (x *Recovery) newProducers(cr *catalog.Range) *producers.State {
 	state := producers.New(cr.ID, cr.KeyRange)
+	state.KafkaBase = int64(cr.KafkaOffset(0))
 	if state.Policy = x.policy; x.Charge != nil {
 		x.Charge(state)
 	}

@@ -19,7 +19,7 @@ func (a *Append) AssignTo(keys keyspace.KeyRange) { a.home, a.assigned = keys.Fi
 func (s *Routes) reroute(a *Append) ([]Part, error) {
 	heir := s.Find(a.home)
 	switch {
-	case a.Kind == AppendKafka:
+	case a.Kind == AppendKafka, a.Kind == AppendTxnStep:
 		return []Part{{heir, *a}}, nil
 	case a.Kind != AppendBatch || !s.HasKafkaPartitioner():
 		return s.route(a, uint64(heir))

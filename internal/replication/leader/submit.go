@@ -111,6 +111,8 @@ func (r *Leader) tryAppend(a *Append) bool {
 		return r.fence(a, at)
 	case AppendKafka:
 		return tryKafka(r, a, at)
+	case AppendTxnStep:
+		return tryTxnStep(r, a, at)
 	case AppendDelivery:
 		return r.tryDelivery(a, at)
 	case AppendKeyOps:

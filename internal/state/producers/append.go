@@ -109,6 +109,7 @@ func runsIn(runs []run, keyRange keyspace.KeyRange, records []Record, place Plac
 func (s *State) Discard(from ident.Offset) {
 	s.Effects.Discard(from)
 	s.messages.discard(from)
+	s.Txns.Discard(from)
 	for _, p := range s.producers {
 		entries := make([]entry, len(p.entries))
 		for i, e := range p.entries {

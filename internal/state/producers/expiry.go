@@ -73,11 +73,11 @@ func (s *State) expiryOf(id batch.ProducerID, p *producer) ident.Timestamp {
 }
 
 // evictableAt returns the earliest time at which a range with too many producers may evict this one.
-func (s *State) evictableAt(id batch.ProducerID, p *producer) ident.Timestamp {
+func (s *State) evictableAt(id batch.ProducerID, p *producer, now ident.Timestamp) ident.Timestamp {
 	if p.isUpload() {
 		return s.expiryOf(id, p)
 	}
-	return crowdedExpiry(id, p.last)
+	return crowdedExpiry(id, s.lastUse(id, p, now))
 }
 
 // hasCapacity reports whether the range can track one more producer. A producer is optional if its client can do without
@@ -95,7 +95,7 @@ func (s *State) hasCapacity(optional bool, now ident.Timestamp) bool {
 	}
 	live := 0
 	for id, p := range s.producers {
-		if now < s.evictableAt(id, p) && !p.isUpload() {
+		if now < s.evictableAt(id, p, now) && !p.isUpload() {
 			live++
 		}
 	}
@@ -115,14 +115,15 @@ func (s *State) DropIdle(now ident.Timestamp) {
 	if now >= s.nextEviction {
 		s.removeIdle(now)
 		s.shrinkMap()
-		s.updateCharge()
 	}
+	s.Txns.Expire(now.Add(-CrowdedLifetime))
+	s.updateCharge()
 }
 
 func (s *State) removeIdle(now ident.Timestamp) {
 	s.nextEviction = forever
 	for id, p := range s.producers {
-		if at := s.evictableAt(id, p); now >= at {
+		if at := s.evictableAt(id, p, now); now >= at {
 			s.remove(id)
 		} else if !p.isUpload() {
 			s.nextEviction = min(s.nextEviction, at)
@@ -136,9 +137,10 @@ func (s *State) Expire(now ident.Timestamp) (next ident.Timestamp) {
 	s.messages.expire(now, &s.Policy)
 	s.trimUploads(now)
 	s.expireProducers(now)
+	s.Txns.Expire(now.Add(-RandomLifetime))
 	s.updateCharge()
 	switch {
-	case s.Messages()+s.uploads > 0:
+	case s.Messages()+s.uploads+s.Txns.Len() > 0:
 		return now
 	case len(s.producers) > 0:
 		return s.nextExpiry
@@ -153,7 +155,7 @@ func (s *State) expireProducers(now ident.Timestamp) {
 	if now >= s.nextExpiry {
 		s.nextExpiry = forever
 		for id, p := range s.producers {
-			switch at := expiry(id, p.last); {
+			switch at := expiry(id, s.lastUse(id, p, now)); {
 			case p.isUpload():
 			case now >= at:
 				s.remove(id)

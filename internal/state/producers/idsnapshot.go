@@ -41,15 +41,15 @@ func (s *State) Checkpoint(now ident.Timestamp) iter.Seq[[]*batch.Record] {
 			}
 			next = []*batch.Record{&part}
 		}
-		first := true
+		size := 0 // of the parts in next
 		for part := range s.Snapshot(now) {
-			if !first {
+			if size > 0 && size+len(part.Value) > partSize {
 				if !yield(next) {
 					return
 				}
-				next = nil
+				next, size = nil, 0
 			}
-			next, first = append(next, &part), false
+			next, size = append(next, &part), size+len(part.Value)
 		}
 		if unscoped, some := s.snapshotUnscoped(); some {
 			next = append(next, &unscoped)

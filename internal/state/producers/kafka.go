@@ -21,10 +21,19 @@ const (
 
 // EvaluateKafka is like Evaluate for a batch of count records from a Kafka producer. The Results of a duplicate have one
 // element, for the first record. A rejection is producer_fenced for an old epoch, limit_reached for too many producers,
+// condition_failed if the batch does not fit the state of the producer's transaction,
 // and otherwise out_of_order. Unlike a native retry, one that is too old to be recognized is rejected. The IDs under which
 // brokers number batches meet the limit long before those of clients do.
 func (s *State) EvaluateKafka(m *batch.KafkaMark, count int, now ident.Timestamp) Evaluation {
 	s.mustBeComplete()
+	v := s.evaluateKafkaSequence(m, count, now)
+	if m.Transactional || s.Txns.Len() > 0 {
+		return s.evaluateInTxn(m, v)
+	}
+	return v
+}
+
+func (s *State) evaluateKafkaSequence(m *batch.KafkaMark, count int, now ident.Timestamp) Evaluation {
 	if !m.Idempotent() {
 		return Evaluation{Decision: Append}
 	}
@@ -62,6 +71,9 @@ func (s *State) AcceptKafka(m *batch.KafkaMark, count int, at Place) {
 		return
 	}
 	defer s.updateCharge()
+	if first := s.KafkaBase + at.Sum; m.Transactional {
+		s.Txns.Write(m.ID, first, first+int64(count), at.Offset)
+	}
 	at.Range = s.id
 	now := at.AppendTime
 	p := s.live(m.ID, now)

@@ -54,7 +54,7 @@ func (s *State) memory() (evictable, fixed int64) {
 	if s.loading != nil {
 		evictable += s.loading.messages.bytes()
 	}
-	return evictable, int64(len(s.producers)-s.uploads)*(producerBytes+entryBytes) + s.sequenceBytes/sequenceStep*sequenceStep
+	return evictable, int64(len(s.producers)-s.uploads)*(producerBytes+entryBytes) + (s.sequenceBytes+s.Txns.Bytes())/sequenceStep*sequenceStep
 }
 
 func (s *State) uploadBytes() int64 { return int64(s.uploads) * (producerBytes + entryBytes) }

@@ -35,6 +35,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 	"github.com/quirelog/quire/internal/state/outbox"
 )
 
@@ -86,6 +87,12 @@ type State struct {
 	// Effects records which transaction effects the range has applied. The range's leader updates it directly. It is
 	// snapshotted, truncated, split and merged together with the producer state.
 	Effects outbox.Applied
+	// Txns holds the Kafka transactions of the range's partition. The leader calls its Commit method.
+	Txns kafkatxn.Partition
+	// KafkaBase is the Kafka offset of the range's first user record, and Timeline is the catalog's. The caller must set both before it passes
+	// a transactional batch, and KafkaBase before a replay.
+	KafkaBase int64
+	Timeline  uint64
 }
 
 // producer is the state of one producer: its current session, the time of its last use, and its appended
@@ -124,7 +131,7 @@ func New(id ident.RangeID, keyRange keyspace.KeyRange) *State {
 func (s *State) Len() int { return len(s.producers) }
 
 // Empty reports whether the state has nothing that a snapshot would store.
-func (s *State) Empty() bool { return s.Len()+s.Messages() == 0 && s.Effects.Empty() }
+func (s *State) Empty() bool { return s.Len()+s.Messages() == 0 && s.Effects.Empty() && s.Txns.Empty() }
 
 // Complete reports whether no snapshot is partly replayed. An incomplete State must not be queried.
 func (s *State) Complete() bool { return s.pending == nil && s.loading == nil }
@@ -132,7 +139,7 @@ func (s *State) Complete() bool { return s.pending == nil && s.loading == nil }
 // live returns the producer with this ID, or nil if it is unknown or has expired.
 func (s *State) live(id batch.ProducerID, now ident.Timestamp) *producer {
 	p := s.producers[id]
-	if p == nil || now >= s.expiryOf(id, p) {
+	if p == nil || now >= s.expiryOf(id, p) && !s.Txns.Producer(id).Open {
 		return nil
 	}
 	return p

@@ -8,7 +8,7 @@ import (
 )
 
 // Replay applies a stored batch to the state. It uses data batches and the control records written by
-// Checkpoint, CloseRecord and FenceRecord, and ignores the rest. Batches must be passed whole, once each and in
+// Checkpoint, CloseRecord, FenceRecord and StepRecord, and ignores the rest. Batches must be passed whole, once each and in
 // log order, from the start of a segment or snapshot. An error wraps ErrCorrupt, ErrLog or an error of package
 // batch, and leaves the state unusable.
 //
@@ -36,6 +36,7 @@ func (s *State) Replay(stored []byte) error {
 	if err != nil {
 		return fmt.Errorf("replay producer state at offset %d: %w", h.Base, err)
 	}
+	s.Txns.Commit(h.End())
 	return nil
 }
 
@@ -81,6 +82,8 @@ func (s *State) replayControl(r *batch.Reader) error {
 			err = s.replayIDs(v.Value)
 		case outbox.AppliedKey:
 			err = s.Effects.Load(v.Value)
+		case StepKey:
+			err = s.replayStep(v.Value, r.Header())
 		case FenceKey:
 			err = s.replayFence(v.Value, r.Header().AppendTime)
 		}

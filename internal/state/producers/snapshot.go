@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 )
 
 // ErrCorrupt is wrapped by errors about malformed control records.
@@ -27,6 +29,8 @@ const (
 	version = 2
 	// lastPart is the flag that marks the last control record of a producer snapshot.
 	lastPart = 1
+	// txnsPart marks a part with a piece of the encoded Kafka transactions. Such parts follow those with the producers.
+	txnsPart = 2
 	// partSize is the target size of one record of a snapshot. A producer's state for one key range, which is
 	// at most slightly larger than MaxWindow, is never split across records.
 	partSize = 1 << 20
@@ -54,7 +58,16 @@ func (s *State) Snapshot(now ident.Timestamp) iter.Seq[batch.Record] {
 				part.items = append(part.items, item...)
 			}
 		}
-		yield(part.record(lastPart))
+		var flags byte
+		if !s.Txns.Empty() {
+			for piece := range slices.Chunk(s.Txns.Encode(), partSize) {
+				if !yield(part.record(flags)) {
+					return
+				}
+				part.items, flags = piece, txnsPart
+			}
+		}
+		yield(part.record(flags | lastPart))
 	}
 }
 
@@ -130,6 +143,8 @@ type snapshotParts struct {
 	some bool
 	open producer
 	left uint64
+	// txns collects the pieces of the encoded Kafka transactions.
+	txns []byte
 }
 
 // replayPart applies one control record of a producer snapshot. The first record of a snapshot discards any
@@ -144,19 +159,19 @@ func (s *State) replayPart(value []byte) error {
 		return fmt.Errorf("%w: snapshot header is truncated to %d bytes", ErrCorrupt, len(value))
 	case head[0] == 0 || head[0] > version:
 		return fmt.Errorf("%w: unsupported snapshot version %d, latest supported is %d", ErrCorrupt, head[0], version)
-	case head[1]&^lastPart != 0:
+	case head[1]&^(lastPart|txnsPart) != 0:
 		return fmt.Errorf("%w: unknown snapshot flags", ErrCorrupt)
 	}
 	c := s.pending
 	if index == 0 {
 		c = &snapshotParts{state: New(s.id, s.keyRange)}
-		c.state.Policy, c.state.messages = s.Policy, s.takeLoaded()
+		c.state.Policy, c.state.KafkaBase, c.state.messages = s.Policy, s.KafkaBase, s.takeLoaded()
 	}
 	if c == nil || index != c.parts {
 		return fmt.Errorf("%w: snapshot part %d is out of order", ErrCorrupt, index)
 	}
 	c.version = head[0]
-	if err := c.part(in.Rest); err != nil {
+	if err := c.add(head[1], in.Rest); err != nil {
 		return err
 	}
 	if head[1]&lastPart == 0 {
@@ -169,6 +184,23 @@ func (s *State) replayPart(value []byte) error {
 	c.state.charge = s.charge
 	*s = *c.state
 	s.updateCharge()
+	return nil
+}
+
+// add decodes the content of a part with the given flags.
+func (c *snapshotParts) add(flags byte, b []byte) (err error) {
+	switch {
+	case flags&txnsPart == 0 && c.txns == nil:
+		return c.part(b)
+	case flags&txnsPart == 0, c.parts == 0, len(b) == 0, len(b) > partSize, len(c.txns)%partSize != 0:
+		return fmt.Errorf("%w: snapshot part %d does not continue the Kafka transactions", ErrCorrupt, c.parts)
+	}
+	if c.txns, c.parts = append(c.txns, b...), c.parts+1; flags&lastPart == 0 {
+		return nil
+	}
+	if c.state.Txns, err = kafkatxn.DecodePartition(c.txns); err != nil {
+		return fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
 	return nil
 }
 

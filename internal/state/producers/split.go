@@ -42,6 +42,9 @@ func (s *State) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*State, err
 		c.put(producerID, &producer{p.session, p.last, entries})
 	}
 	c.Effects = s.Effects.Child(keyRange)
+	if keyRange.First == s.keyRange.First { // this child continues the partition
+		c.Txns = s.Txns.Heir()
+	}
 	if s.Policy.KafkaPartitioner && keyRange.First == s.keyRange.First {
 		keyRange = keyspace.Full() // any key may stay in the partition that this child continues
 	}

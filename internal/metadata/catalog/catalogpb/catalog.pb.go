@@ -277,6 +277,7 @@ type Command struct {
 	//	*Command_FinishErasures
 	//	*Command_PutSite
 	//	*Command_NoteWriteMode
+	//	*Command_NoteKafkaTxns
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -704,6 +705,15 @@ func (x *Command) GetNoteWriteMode() *NoteWriteMode {
 	return nil
 }
 
+func (x *Command) GetNoteKafkaTxns() *NoteKafkaTxns {
+	if x != nil {
+		if x, ok := x.Command.(*Command_NoteKafkaTxns); ok {
+			return x.NoteKafkaTxns
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -884,6 +894,10 @@ type Command_NoteWriteMode struct {
 	NoteWriteMode *NoteWriteMode `protobuf:"bytes,43,opt,name=note_write_mode,json=noteWriteMode,proto3,oneof"`
 }
 
+type Command_NoteKafkaTxns struct {
+	NoteKafkaTxns *NoteKafkaTxns `protobuf:"bytes,44,opt,name=note_kafka_txns,json=noteKafkaTxns,proto3,oneof"`
+}
+
 func (*Command_CreateTopic) isCommand_Command() {}
 
 func (*Command_AlterTopic) isCommand_Command() {}
@@ -967,6 +981,8 @@ func (*Command_FinishErasures) isCommand_Command() {}
 func (*Command_PutSite) isCommand_Command() {}
 
 func (*Command_NoteWriteMode) isCommand_Command() {}
+
+func (*Command_NoteKafkaTxns) isCommand_Command() {}
 
 // SnapshotChunk is one part of a snapshot: its zero-based index and a run of consecutive items.
 type SnapshotChunk struct {
@@ -1312,7 +1328,9 @@ type SnapshotHeader struct {
 	// Since version 9, in the root only: nodes below this feature level are rejected.
 	PinnedLevel uint32 `protobuf:"varint,13,opt,name=pinned_level,json=pinnedLevel,proto3" json:"pinned_level,omitempty"`
 	// Since version 11: unset if the cluster was never read-only or promoted.
-	Site          *Site `protobuf:"bytes,14,opt,name=site,proto3" json:"site,omitempty"`
+	Site *Site `protobuf:"bytes,14,opt,name=site,proto3" json:"site,omitempty"`
+	// Since version 11, in the root only: changes whenever acknowledged writes may have been lost.
+	Timeline      uint64 `protobuf:"varint,15,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1443,6 +1461,13 @@ func (x *SnapshotHeader) GetSite() *Site {
 		return x.Site
 	}
 	return nil
+}
+
+func (x *SnapshotHeader) GetTimeline() uint64 {
+	if x != nil {
+		return x.Timeline
+	}
+	return 0
 }
 
 // SnapshotFooter is the last item of a snapshot. It has the number of preceding items and the
@@ -4234,8 +4259,10 @@ type Topic struct {
 	// Since version 11: the settings that return once a promoted cluster has enough nodes.
 	DeferredReplicas   uint32 `protobuf:"varint,10,opt,name=deferred_replicas,json=deferredReplicas,proto3" json:"deferred_replicas,omitempty"`
 	DeferredHardSpread bool   `protobuf:"varint,11,opt,name=deferred_hard_spread,json=deferredHardSpread,proto3" json:"deferred_hard_spread,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Since version 11: the topic may have Kafka's transactions.
+	KafkaTxns     bool `protobuf:"varint,12,opt,name=kafka_txns,json=kafkaTxns,proto3" json:"kafka_txns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -4341,6 +4368,13 @@ func (x *Topic) GetDeferredReplicas() uint32 {
 func (x *Topic) GetDeferredHardSpread() bool {
 	if x != nil {
 		return x.DeferredHardSpread
+	}
+	return false
+}
+
+func (x *Topic) GetKafkaTxns() bool {
+	if x != nil {
+		return x.KafkaTxns
 	}
 	return false
 }
@@ -6878,11 +6912,56 @@ func (x *NoteWriteMode) GetMode() uint64 {
 	return 0
 }
 
+// NoteKafkaTxns precedes a topic's first Kafka transaction.
+type NoteKafkaTxns struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteKafkaTxns) Reset() {
+	*x = NoteKafkaTxns{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteKafkaTxns) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteKafkaTxns) ProtoMessage() {}
+
+func (x *NoteKafkaTxns) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteKafkaTxns.ProtoReflect.Descriptor instead.
+func (*NoteKafkaTxns) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *NoteKafkaTxns) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
 var File_quire_catalog_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xdc\x15\n" +
+	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xa7\x16\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12B\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1d.quire.catalog.v1.CreateTopicH\x00R\vcreateTopic\x12?\n" +
@@ -6939,7 +7018,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x0eclear_erasures\x18( \x01(\v2\x1f.quire.catalog.v1.ClearErasuresH\x00R\rclearErasures\x12K\n" +
 	"\x0ffinish_erasures\x18) \x01(\v2 .quire.catalog.v1.FinishErasuresH\x00R\x0efinishErasures\x126\n" +
 	"\bput_site\x18* \x01(\v2\x19.quire.catalog.v1.PutSiteH\x00R\aputSite\x12I\n" +
-	"\x0fnote_write_mode\x18+ \x01(\v2\x1f.quire.catalog.v1.NoteWriteModeH\x00R\rnoteWriteModeB\t\n" +
+	"\x0fnote_write_mode\x18+ \x01(\v2\x1f.quire.catalog.v1.NoteWriteModeH\x00R\rnoteWriteMode\x12I\n" +
+	"\x0fnote_kafka_txns\x18, \x01(\v2\x1f.quire.catalog.v1.NoteKafkaTxnsH\x00R\rnoteKafkaTxnsB\t\n" +
 	"\acommand\"[\n" +
 	"\rSnapshotChunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
@@ -6959,7 +7039,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x0eretired_object\x18\v \x01(\v2\x1f.quire.catalog.v1.RetiredObjectH\x00R\rretiredObject\x12,\n" +
 	"\x04loss\x18\x0f \x01(\v2\x16.quire.catalog.v1.LossH\x00R\x04loss\x125\n" +
 	"\aerasure\x18\x10 \x01(\v2\x19.quire.catalog.v1.ErasureH\x00R\aerasureB\x06\n" +
-	"\x04item\"\xcd\x03\n" +
+	"\x04item\"\xe9\x03\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -6976,7 +7056,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x06losses\x18\v \x03(\v2\x16.quire.catalog.v1.LossR\x06losses\x120\n" +
 	"\x06bucket\x18\f \x01(\v2\x18.quire.catalog.v1.BucketR\x06bucket\x12!\n" +
 	"\fpinned_level\x18\r \x01(\rR\vpinnedLevel\x12*\n" +
-	"\x04site\x18\x0e \x01(\v2\x16.quire.catalog.v1.SiteR\x04site\">\n" +
+	"\x04site\x18\x0e \x01(\v2\x16.quire.catalog.v1.SiteR\x04site\x12\x1a\n" +
+	"\btimeline\x18\x0f \x01(\x04R\btimeline\">\n" +
 	"\x0eSnapshotFooter\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\x04R\x05items\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xe3\x04\n" +
@@ -7204,7 +7285,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x0fcompact_percent\x18\x1d \x01(\rR\x0ecompactPercent\"7\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
-	"\aprocess\x18\x02 \x01(\fR\aprocess\"\x8e\x03\n" +
+	"\aprocess\x18\x02 \x01(\fR\aprocess\"\xad\x03\n" +
 	"\x05Topic\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12*\n" +
 	"\x04name\x18\x02 \x01(\v2\x16.quire.catalog.v1.NameR\x04name\x12/\n" +
@@ -7218,7 +7299,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x06erased\x18\t \x01(\x04R\x06erased\x12+\n" +
 	"\x11deferred_replicas\x18\n" +
 	" \x01(\rR\x10deferredReplicas\x120\n" +
-	"\x14deferred_hard_spread\x18\v \x01(\bR\x12deferredHardSpread\"\xe5\x05\n" +
+	"\x14deferred_hard_spread\x18\v \x01(\bR\x12deferredHardSpread\x12\x1d\n" +
+	"\n" +
+	"kafka_txns\x18\f \x01(\bR\tkafkaTxns\"\xe5\x05\n" +
 	"\x05Range\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0efirst_position\x18\x02 \x01(\x06R\rfirstPosition\x12#\n" +
@@ -7431,7 +7514,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x06before\x18\x02 \x01(\fR\x06before\"9\n" +
 	"\rNoteWriteMode\x12\x14\n" +
 	"\x05vnode\x18\x01 \x01(\rR\x05vnode\x12\x12\n" +
-	"\x04mode\x18\x02 \x01(\x04R\x04mode*i\n" +
+	"\x04mode\x18\x02 \x01(\x04R\x04mode\"%\n" +
+	"\rNoteKafkaTxns\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic*i\n" +
 	"\tTopicType\x12\x1a\n" +
 	"\x16TOPIC_TYPE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTOPIC_TYPE_LOG\x10\x01\x12\x14\n" +
@@ -7465,7 +7550,7 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
 	(Ack)(0),                // 1: quire.catalog.v1.Ack
@@ -7551,6 +7636,7 @@ var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(*Site)(nil),            // 81: quire.catalog.v1.Site
 	(*PutSite)(nil),         // 82: quire.catalog.v1.PutSite
 	(*NoteWriteMode)(nil),   // 83: quire.catalog.v1.NoteWriteMode
+	(*NoteKafkaTxns)(nil),   // 84: quire.catalog.v1.NoteKafkaTxns
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	9,   // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
@@ -7595,83 +7681,84 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	80,  // 39: quire.catalog.v1.Command.finish_erasures:type_name -> quire.catalog.v1.FinishErasures
 	82,  // 40: quire.catalog.v1.Command.put_site:type_name -> quire.catalog.v1.PutSite
 	83,  // 41: quire.catalog.v1.Command.note_write_mode:type_name -> quire.catalog.v1.NoteWriteMode
-	6,   // 42: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	7,   // 43: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	42,  // 44: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	48,  // 45: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	49,  // 46: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	51,  // 47: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	54,  // 48: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	55,  // 49: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	8,   // 50: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	43,  // 51: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	27,  // 52: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	60,  // 53: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
-	34,  // 54: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
-	74,  // 55: quire.catalog.v1.SnapshotItem.erasure:type_name -> quire.catalog.v1.Erasure
-	34,  // 56: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	56,  // 57: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
-	81,  // 58: quire.catalog.v1.SnapshotHeader.site:type_name -> quire.catalog.v1.Site
-	45,  // 59: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
-	0,   // 60: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	46,  // 61: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	47,  // 62: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	10,  // 63: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
-	47,  // 64: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
-	46,  // 65: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	53,  // 66: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	47,  // 67: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	53,  // 68: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	53,  // 69: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	15,  // 70: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	15,  // 71: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	15,  // 72: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	43,  // 73: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	25,  // 74: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	27,  // 75: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	34,  // 76: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	38,  // 77: quire.catalog.v1.NoteTimes.segments:type_name -> quire.catalog.v1.SegmentTimes
-	52,  // 78: quire.catalog.v1.SegmentTimes.blocks:type_name -> quire.catalog.v1.TimeBlock
-	40,  // 79: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
-	54,  // 80: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	44,  // 81: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,   // 82: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,   // 83: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	3,   // 84: quire.catalog.v1.Settings.partitioner:type_name -> quire.catalog.v1.Partitioner
-	45,  // 85: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,   // 86: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	46,  // 87: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	47,  // 88: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	50,  // 89: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	66,  // 90: quire.catalog.v1.Range.link:type_name -> quire.catalog.v1.PartitionLink
-	68,  // 91: quire.catalog.v1.Range.replacing:type_name -> quire.catalog.v1.ReplaceAttempt
-	72,  // 92: quire.catalog.v1.Range.compaction:type_name -> quire.catalog.v1.Compaction
-	75,  // 93: quire.catalog.v1.Range.sweep:type_name -> quire.catalog.v1.Sweep
-	50,  // 94: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	53,  // 95: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	59,  // 96: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
-	52,  // 97: quire.catalog.v1.SealedSegment.times:type_name -> quire.catalog.v1.TimeBlock
-	67,  // 98: quire.catalog.v1.SealedSegment.replacement:type_name -> quire.catalog.v1.Replacement
-	45,  // 99: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	56,  // 100: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
-	58,  // 101: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
-	58,  // 102: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
-	58,  // 103: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
-	59,  // 104: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
-	58,  // 105: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
-	58,  // 106: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	58,  // 107: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	50,  // 108: quire.catalog.v1.ReplaceAttempt.segment:type_name -> quire.catalog.v1.OpenSegment
-	53,  // 109: quire.catalog.v1.CommitReplace.seal:type_name -> quire.catalog.v1.Seal
-	72,  // 110: quire.catalog.v1.NoteCompaction.before:type_name -> quire.catalog.v1.Compaction
-	72,  // 111: quire.catalog.v1.NoteCompaction.after:type_name -> quire.catalog.v1.Compaction
-	76,  // 112: quire.catalog.v1.Sweep.ends:type_name -> quire.catalog.v1.ErasureEnd
-	81,  // 113: quire.catalog.v1.PutSite.site:type_name -> quire.catalog.v1.Site
-	114, // [114:114] is the sub-list for method output_type
-	114, // [114:114] is the sub-list for method input_type
-	114, // [114:114] is the sub-list for extension type_name
-	114, // [114:114] is the sub-list for extension extendee
-	0,   // [0:114] is the sub-list for field type_name
+	84,  // 42: quire.catalog.v1.Command.note_kafka_txns:type_name -> quire.catalog.v1.NoteKafkaTxns
+	6,   // 43: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	7,   // 44: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	42,  // 45: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	48,  // 46: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	49,  // 47: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	51,  // 48: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	54,  // 49: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	55,  // 50: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	8,   // 51: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	43,  // 52: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	27,  // 53: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	60,  // 54: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
+	34,  // 55: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
+	74,  // 56: quire.catalog.v1.SnapshotItem.erasure:type_name -> quire.catalog.v1.Erasure
+	34,  // 57: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	56,  // 58: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
+	81,  // 59: quire.catalog.v1.SnapshotHeader.site:type_name -> quire.catalog.v1.Site
+	45,  // 60: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	0,   // 61: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
+	46,  // 62: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	47,  // 63: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	10,  // 64: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
+	47,  // 65: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
+	46,  // 66: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	53,  // 67: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	47,  // 68: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	53,  // 69: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	53,  // 70: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	15,  // 71: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	15,  // 72: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	15,  // 73: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	43,  // 74: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	25,  // 75: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	27,  // 76: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	34,  // 77: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	38,  // 78: quire.catalog.v1.NoteTimes.segments:type_name -> quire.catalog.v1.SegmentTimes
+	52,  // 79: quire.catalog.v1.SegmentTimes.blocks:type_name -> quire.catalog.v1.TimeBlock
+	40,  // 80: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	54,  // 81: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	44,  // 82: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,   // 83: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,   // 84: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	3,   // 85: quire.catalog.v1.Settings.partitioner:type_name -> quire.catalog.v1.Partitioner
+	45,  // 86: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,   // 87: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	46,  // 88: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	47,  // 89: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	50,  // 90: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	66,  // 91: quire.catalog.v1.Range.link:type_name -> quire.catalog.v1.PartitionLink
+	68,  // 92: quire.catalog.v1.Range.replacing:type_name -> quire.catalog.v1.ReplaceAttempt
+	72,  // 93: quire.catalog.v1.Range.compaction:type_name -> quire.catalog.v1.Compaction
+	75,  // 94: quire.catalog.v1.Range.sweep:type_name -> quire.catalog.v1.Sweep
+	50,  // 95: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	53,  // 96: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	59,  // 97: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
+	52,  // 98: quire.catalog.v1.SealedSegment.times:type_name -> quire.catalog.v1.TimeBlock
+	67,  // 99: quire.catalog.v1.SealedSegment.replacement:type_name -> quire.catalog.v1.Replacement
+	45,  // 100: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	56,  // 101: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
+	58,  // 102: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
+	58,  // 103: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
+	58,  // 104: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
+	59,  // 105: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
+	58,  // 106: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
+	58,  // 107: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	58,  // 108: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	50,  // 109: quire.catalog.v1.ReplaceAttempt.segment:type_name -> quire.catalog.v1.OpenSegment
+	53,  // 110: quire.catalog.v1.CommitReplace.seal:type_name -> quire.catalog.v1.Seal
+	72,  // 111: quire.catalog.v1.NoteCompaction.before:type_name -> quire.catalog.v1.Compaction
+	72,  // 112: quire.catalog.v1.NoteCompaction.after:type_name -> quire.catalog.v1.Compaction
+	76,  // 113: quire.catalog.v1.Sweep.ends:type_name -> quire.catalog.v1.ErasureEnd
+	81,  // 114: quire.catalog.v1.PutSite.site:type_name -> quire.catalog.v1.Site
+	115, // [115:115] is the sub-list for method output_type
+	115, // [115:115] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -7722,6 +7809,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*Command_FinishErasures)(nil),
 		(*Command_PutSite)(nil),
 		(*Command_NoteWriteMode)(nil),
+		(*Command_NoteKafkaTxns)(nil),
 	}
 	file_quire_catalog_v1_catalog_proto_msgTypes[2].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
@@ -7744,7 +7832,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   80,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1399,12 +1399,14 @@ func (x *ScanKeysResponse) GetNext() []byte {
 // ReachRequest requests the readable end offset of a range's open segment. With wait_ms, it waits
 // up to that long for the offset to pass the one that the caller knows.
 type ReachRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Range         uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
-	WaitMs        uint32                 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	KnownSegment  uint64                 `protobuf:"varint,4,opt,name=known_segment,json=knownSegment,proto3" json:"known_segment,omitempty"`
-	KnownEnd      uint64                 `protobuf:"varint,5,opt,name=known_end,json=knownEnd,proto3" json:"known_end,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Topic        []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Range        uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
+	WaitMs       uint32                 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	KnownSegment uint64                 `protobuf:"varint,4,opt,name=known_segment,json=knownSegment,proto3" json:"known_segment,omitempty"`
+	KnownEnd     uint64                 `protobuf:"varint,5,opt,name=known_end,json=knownEnd,proto3" json:"known_end,omitempty"`
+	// The digest of the aborted spans that the caller has.
+	KnownSpans    uint64 `protobuf:"varint,6,opt,name=known_spans,json=knownSpans,proto3" json:"known_spans,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1474,6 +1476,13 @@ func (x *ReachRequest) GetKnownEnd() uint64 {
 	return 0
 }
 
+func (x *ReachRequest) GetKnownSpans() uint64 {
+	if x != nil {
+		return x.KnownSpans
+	}
+	return 0
+}
+
 type ReachResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Segment uint64                 `protobuf:"varint,1,opt,name=segment,proto3" json:"segment,omitempty"`
@@ -1483,9 +1492,11 @@ type ReachResponse struct {
 	// The segment contains the range's producer state.
 	Carried bool `protobuf:"varint,5,opt,name=carried,proto3" json:"carried,omitempty"`
 	// The range's write rate in bytes per second, and its hot key, if any. Older nodes send neither.
-	Rate          uint64 `protobuf:"varint,6,opt,name=rate,proto3" json:"rate,omitempty"`
-	HotKey        []byte `protobuf:"bytes,7,opt,name=hot_key,json=hotKey,proto3" json:"hot_key,omitempty"`
-	HotPercent    uint32 `protobuf:"varint,8,opt,name=hot_percent,json=hotPercent,proto3" json:"hot_percent,omitempty"`
+	Rate       uint64 `protobuf:"varint,6,opt,name=rate,proto3" json:"rate,omitempty"`
+	HotKey     []byte `protobuf:"bytes,7,opt,name=hot_key,json=hotKey,proto3" json:"hot_key,omitempty"`
+	HotPercent uint32 `protobuf:"varint,8,opt,name=hot_percent,json=hotPercent,proto3" json:"hot_percent,omitempty"`
+	// Set if the topic has had a Kafka transaction.
+	View          *PartitionView `protobuf:"bytes,9,opt,name=view,proto3" json:"view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1574,6 +1585,13 @@ func (x *ReachResponse) GetHotPercent() uint32 {
 		return x.HotPercent
 	}
 	return 0
+}
+
+func (x *ReachResponse) GetView() *PartitionView {
+	if x != nil {
+		return x.View
+	}
+	return nil
 }
 
 // ReadRequest reads batches from a segment. They are the payload of the response.
@@ -3445,7 +3463,7 @@ var File_quire_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x18quire/peer/v1/peer.proto\x12\rquire.peer.v1\"\xb0\x02\n" +
+	"\x18quire/peer/v1/peer.proto\x12\rquire.peer.v1\x1a!quire/peer/v1/partitiontxns.proto\"\xb0\x02\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x1b\n" +
@@ -3573,13 +3591,15 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x10ScanKeysResponse\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.quire.peer.v1.KeyValueR\x05items\x12\x17\n" +
 	"\x04next\x18\x02 \x01(\fH\x00R\x04next\x88\x01\x01B\a\n" +
-	"\x05_next\"\x95\x01\n" +
+	"\x05_next\"\xb6\x01\n" +
 	"\fReachRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x17\n" +
 	"\await_ms\x18\x03 \x01(\rR\x06waitMs\x12#\n" +
 	"\rknown_segment\x18\x04 \x01(\x04R\fknownSegment\x12\x1b\n" +
-	"\tknown_end\x18\x05 \x01(\x04R\bknownEnd\"\xcf\x01\n" +
+	"\tknown_end\x18\x05 \x01(\x04R\bknownEnd\x12\x1f\n" +
+	"\vknown_spans\x18\x06 \x01(\x04R\n" +
+	"knownSpans\"\x81\x02\n" +
 	"\rReachResponse\x12\x18\n" +
 	"\asegment\x18\x01 \x01(\x04R\asegment\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x14\n" +
@@ -3589,7 +3609,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x04rate\x18\x06 \x01(\x04R\x04rate\x12\x17\n" +
 	"\ahot_key\x18\a \x01(\fR\x06hotKey\x12\x1f\n" +
 	"\vhot_percent\x18\b \x01(\rR\n" +
-	"hotPercent\"}\n" +
+	"hotPercent\x120\n" +
+	"\x04view\x18\t \x01(\v2\x1c.quire.peer.v1.PartitionViewR\x04view\"}\n" +
 	"\vReadRequest\x12\x18\n" +
 	"\asegment\x18\x01 \x01(\x04R\asegment\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1b\n" +
@@ -3807,26 +3828,28 @@ var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(*HoldResponse)(nil),         // 43: quire.peer.v1.HoldResponse
 	(*ReleaseResponse)(nil),      // 44: quire.peer.v1.ReleaseResponse
 	nil,                          // 45: quire.peer.v1.Node.AttributesEntry
+	(*PartitionView)(nil),        // 46: quire.peer.v1.PartitionView
 }
 var file_quire_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 0: quire.peer.v1.WriteKeysRequest.operations:type_name -> quire.peer.v1.WriteKeyRequest
 	9,  // 1: quire.peer.v1.WriteKeysResponse.outcomes:type_name -> quire.peer.v1.WriteKeyResponse
 	11, // 2: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
-	0,  // 3: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
-	45, // 4: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
-	28, // 5: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
-	28, // 6: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
-	28, // 7: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
-	33, // 8: quire.peer.v1.Presence.faults:type_name -> quire.peer.v1.NodeFault
-	36, // 9: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
-	33, // 10: quire.peer.v1.Renewal.excluded:type_name -> quire.peer.v1.NodeFault
-	36, // 11: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
-	1,  // 12: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	46, // 3: quire.peer.v1.ReachResponse.view:type_name -> quire.peer.v1.PartitionView
+	0,  // 4: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
+	45, // 5: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
+	28, // 6: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
+	28, // 7: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
+	28, // 8: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
+	33, // 9: quire.peer.v1.Presence.faults:type_name -> quire.peer.v1.NodeFault
+	36, // 10: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
+	33, // 11: quire.peer.v1.Renewal.excluded:type_name -> quire.peer.v1.NodeFault
+	36, // 12: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
+	1,  // 13: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_quire_peer_v1_peer_proto_init() }
@@ -3834,6 +3857,7 @@ func file_quire_peer_v1_peer_proto_init() {
 	if File_quire_peer_v1_peer_proto != nil {
 		return
 	}
+	file_quire_peer_v1_partitiontxns_proto_init()
 	file_quire_peer_v1_peer_proto_msgTypes[10].OneofWrappers = []any{}
 	file_quire_peer_v1_peer_proto_msgTypes[11].OneofWrappers = []any{}
 	file_quire_peer_v1_peer_proto_msgTypes[19].OneofWrappers = []any{}

@@ -1216,6 +1216,11 @@ func (m *ReachRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.KnownSpans != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.KnownSpans))
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.KnownEnd != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.KnownEnd))
 		i--
@@ -1275,6 +1280,16 @@ func (m *ReachResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.View != nil {
+		size, err := m.View.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x4a
 	}
 	if m.HotPercent != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.HotPercent))
@@ -3474,6 +3489,9 @@ func (m *ReachRequest) SizeVT() (n int) {
 	if m.KnownEnd != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.KnownEnd))
 	}
+	if m.KnownSpans != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.KnownSpans))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3508,6 +3526,10 @@ func (m *ReachResponse) SizeVT() (n int) {
 	}
 	if m.HotPercent != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.HotPercent))
+	}
+	if m.View != nil {
+		l = m.View.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7791,6 +7813,25 @@ func (m *ReachRequest) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KnownSpans", wireType)
+			}
+			m.KnownSpans = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.KnownSpans |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -8010,6 +8051,42 @@ func (m *ReachResponse) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 9:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field View", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.View == nil {
+				m.View = &PartitionView{}
+			}
+			if err := m.View.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
