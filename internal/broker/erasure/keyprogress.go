@@ -3,8 +3,10 @@ package erasure
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/quirelog/quire/internal/broker/rpc"
+	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -35,14 +37,38 @@ func (e *Eraser) KeyErasures(ctx context.Context, q *quirev1.KeyErasuresRequest)
 		return nil, status.New(status.InvalidArgument, "topic %q has no erasure %d: it has had %d", t.Name(), q.Number, res.Last)
 	}
 	report, down := e.askCompleter(ctx, info), e.downNodes()
+	if info.KafkaTxns && info.Swept() < res.Last {
+		_ = t.Log().Sync(ctx) // older views of the transactions only make the explanation older
+	}
 	for n := cmp.Or(q.Number, info.Erased+1); n <= cmp.Or(q.Number, res.Last) && len(res.Erasures) < maxListedErasures; n++ {
 		x := progressOf(info, n, report)
+		if x.Stage == stageLog {
+			x.WaitingFor = awaitedTransaction(t, n)
+		}
 		if down != "" && x.Stage != stageBucket && x.Stage != stageDone {
 			x.WaitingFor, x.NodeDown = down, true
 		}
 		res.Erasures = append(res.Erasures, x)
 	}
 	return res, nil
+}
+
+// awaitedTransaction describes an open Kafka transaction that keeps an erasure from replacing a segment, or returns "".
+func awaitedTransaction(t *topics.Topic, number uint64) string {
+	info := t.Info()
+	if !info.KafkaTxns {
+		return ""
+	}
+	for partition, active := range info.Partitions() {
+		view, _ := t.TxnView(active)
+		for _, r := range info.Chain(active) {
+			n := r.SegmentsBefore(r.ErasureEnd(number))
+			if view != nil && n > 0 && int64(r.KafkaOffset(r.Segments[n-1].UserBefore+r.Segments[n-1].Users)) > view.Stable {
+				return fmt.Sprintf("a Kafka transaction is still open at offset %d of partition %d", view.Stable, partition)
+			}
+		}
+	}
+	return ""
 }
 
 // askCompleter returns the report of the control plane's leader, or an empty one. Whether an erasure is done never depends on it.

@@ -97,7 +97,7 @@ func (b *Browser) readBackward(ctx context.Context, req *BackwardRequest) (Page,
 	if err != nil {
 		return Page{}, err
 	}
-	before, err := b.locator.resolveBound(ctx, req.Before)
+	before, err := b.locator.resolveEnd(ctx, req.Before)
 	if err != nil {
 		return Page{}, err
 	}
@@ -151,8 +151,10 @@ type backwardRead struct {
 	ranges newestFirst
 	// loaded is the total size of the batches that the read holds in memory, across all ranges.
 	loaded int
-	reader batch.Reader
-	views  []batch.View
+	// aborted is the size of the aborted batches that were loaded. It is charged with the next batch, so that every page advances.
+	aborted int
+	reader  batch.Reader
+	views   []batch.View
 	// redriven is set once the read has met a redrive's copy. More may follow, which Remaining does not count.
 	redriven bool
 }
@@ -284,12 +286,12 @@ func (r *backwardRead) load(in *backwardRange) error {
 // extendSpan loads more of a range's batches into memory for a backward read, starting at the given offset. It
 // returns their end offset and their size.
 func (r *backwardRead) extendSpan(in *backwardRange, at ident.Offset) (end ident.Offset, size int, err error) {
-	list, err := r.b.segments.ReadRange(in.cr, at, storage.Limit{Bytes: spanBytes, Records: int(in.at.Offset - at)})
+	list, err := r.b.segments.readRange(in.cr, at, storage.Limit{Bytes: spanBytes, Records: int(in.at.Offset - at)}, readCommitted)
 	if err != nil {
 		return at, 0, err
 	}
 	defer list.Release()
-	if len(list.List) == 0 {
+	if size, r.aborted = list.aborted, r.aborted+list.aborted; len(list.List) == 0 {
 		return at, 0, storage.ErrOutOfRange
 	}
 	for _, raw := range list.List {
@@ -323,7 +325,7 @@ func (r *backwardRead) readBatch(in *backwardRange) error {
 	}
 	r.redriven = r.redriven || h.Kind == batch.Restated && r.b.inStream(h)
 	first := max(h.Base, in.low.Offset)
-	r.page.Scanned += max(len(raw), int(h.RawSize))
+	r.page.Scanned, r.aborted = r.page.Scanned+max(len(raw), int(h.RawSize))+r.aborted, 0
 	r.views = r.views[:0]
 	r.reader.Skip(int(first - h.Base))
 	for r.b.inStream(h) && r.reader.Next() && r.reader.Record().Offset < in.at.Offset {

@@ -197,8 +197,9 @@ func (l *Log) indexedKey(f Filter) *ident.Position {
 func (l *Log) readOrSkip(cr *catalog.Range, s *readResult, at *cursors.Place, limit storage.Limit) (list storage.Batches, moved bool, err error) {
 	open, ok := cr.Find(at.Offset)
 	if s.indexedKey == nil || !ok {
-		list, err = l.segments.ReadRange(cr, at.Offset, limit)
-		return list, false, err
+		read, err := l.segments.readRange(cr, at.Offset, limit, s.isolation)
+		s.scanned += read.aborted
+		return read.Batches, false, err
 	}
 	m, end := l.cache.getOrCreate(open.ID, open.Base), l.segments.Segment(cr, &open).End
 	m.mu.Lock()

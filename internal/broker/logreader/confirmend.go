@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/cursors"
 )
 
@@ -19,13 +20,21 @@ const confirmTimeout = 250 * time.Millisecond
 // marks the result as unconfirmed.
 //
 // current records that the leaders have responded. It is kept across the reads of one request.
-func (l *Log) readConfirmed(ctx context.Context, at cursors.Cursor, b readLimits, f Filter, current *bool) (readResult, error) {
+func (l *Log) readConfirmed(ctx context.Context, at cursors.Cursor, b readLimits, f Filter, current *bool) (s readResult, err error) {
+	defer func() {
+		if s.atEnd && (!*current || s.lacksView) {
+			s.atEnd, s.unconfirmed = false, true
+		}
+	}()
 	if *current {
 		return l.read(at, b, f)
 	}
 	keyRanges := at.KeyRanges()
 	*current = l.topic.LeasedIn(keyRanges)
-	s, err := l.read(at, b, f)
+	s, err = l.read(at, b, f)
+	if s.heldInSealed { // the range that decides the transaction may have none of the reader's keys
+		keyRanges, *current = s.decidingKeys(at), false
+	}
 	if err != nil || !s.atEnd || *current {
 		return s, err
 	}
@@ -36,12 +45,19 @@ func (l *Log) readConfirmed(ctx context.Context, at cursors.Cursor, b readLimits
 	}
 	if l.countUnread(s.next) > 0 {
 		s.release()
+		wasHeld := s.heldInSealed
 		s, err = l.read(at, b, f)
-	}
-	if s.atEnd && !*current {
-		s.atEnd, s.unconfirmed = false, true
+		*current = *current && (wasHeld || !s.heldInSealed)
 	}
 	return s, err
+}
+
+// decidingKeys returns the keys whose leaders know whether anything follows a read that began at a cursor.
+func (s *readResult) decidingKeys(at cursors.Cursor) []keyspace.KeyRange {
+	if s.heldInSealed {
+		return []keyspace.KeyRange{keyspace.Full()}
+	}
+	return at.KeyRanges()
 }
 
 // prepareToWait arranges for a reader to be notified of new records. A degraded broker might never learn of any, so it

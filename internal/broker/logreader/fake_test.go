@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
 )
@@ -45,6 +46,8 @@ type fakeCluster struct {
 	unapplied func()
 	// beforeRead, if not nil, runs before each request to a replica.
 	beforeRead func()
+	// view is the leader's view of the transactions, and knownView the one that the reader's broker has.
+	view, knownView *kafkatxn.View
 }
 
 // fakeSegment holds a segment's batches. Of its two high watermarks, committed is the leader's and known is the
@@ -272,7 +275,14 @@ func (c *fakeCluster) SyncWatermarks(context.Context) error {
 	for _, g := range c.segments {
 		g.known = g.committed
 	}
+	c.knownView = c.view
 	return nil
+}
+
+func (c *fakeCluster) TxnView(*catalog.Range) (*kafkatxn.View, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.knownView, c.info.KafkaTxns
 }
 
 // fakeReplica implements Replica. Like a real one, it also returns batches that are not committed.

@@ -21,7 +21,7 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 		return Delivery{}, err
 	}
 	if req.End != nil {
-		end, err := l.locator.resolveBound(ctx, *req.End)
+		end, err := l.locator.resolveEnd(ctx, *req.End)
 		if err != nil {
 			return Delivery{}, err
 		}
@@ -36,7 +36,7 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	}
 	var late <-chan time.Time
 	// If the request has an end position, resolving it has already fetched the leaders' high watermarks.
-	for current := req.End != nil; ; {
+	for current, syncs := req.End != nil, 0; ; {
 		changed := l.Notifier.Watch()
 		s, err := l.readConfirmed(ctx, at, limit, req.Filter, &current)
 		if err != nil {
@@ -44,8 +44,11 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 		}
 		s.gap = gap.merge(s.gap)
 		if s.unconfirmed && s.records == 0 && s.gap == nil {
+			if syncs++; syncs > maxStaleAttempts {
+				return Delivery{}, errNoView
+			}
 			// With nothing to deliver, the fetch can afford to wait for a new leader.
-			if err := l.topic.SyncWatermarksIn(ctx, at.KeyRanges()); err != nil {
+			if err := l.topic.SyncWatermarksIn(ctx, s.decidingKeys(at)); err != nil {
 				return Delivery{}, err
 			}
 			current = true

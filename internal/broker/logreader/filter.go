@@ -20,6 +20,9 @@ type Filter struct {
 	// OmitRedriven leaves out the copies that redrives have appended. Groups and queues set it, because they have
 	// received the originals.
 	OmitRedriven bool
+	// Uncommitted makes a forward read ignore Kafka transactions, so that it also returns aborted and undecided records. It is only for
+	// the broker's searches for its own writes.
+	Uncommitted bool
 
 	// until, if not nil, selects only the records before this boundary. Fetch derives it from FetchRequest.End.
 	until boundary

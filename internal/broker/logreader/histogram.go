@@ -3,10 +3,13 @@ package logreader
 import (
 	"cmp"
 	"context"
+	"math"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
@@ -31,7 +34,7 @@ type HistogramRequest struct {
 }
 
 // Histogram holds the number of readable records in consecutive intervals of append time. It includes those that
-// were removed from thinned batches.
+// were removed from thinned batches, or aborted.
 type Histogram struct {
 	// Interval i begins at From + i*Step. No interval extends past To.
 	From, To, Step ident.Timestamp
@@ -53,7 +56,8 @@ func (b *Browser) Histogram(ctx context.Context, req HistogramRequest, now ident
 	if steps < 1 || steps > MaxHistogramSteps {
 		return Histogram{}, status.New(status.InvalidArgument, "a histogram must have between 1 and %d steps, got %d", MaxHistogramSteps, steps)
 	}
-	if err := b.topic.SyncWatermarks(ctx); err != nil {
+	end, err := b.locator.confirmedEnd(ctx)
+	if err != nil {
 		return Histogram{}, err
 	}
 	info := b.info()
@@ -67,7 +71,7 @@ func (b *Browser) Histogram(ctx context.Context, req HistogramRequest, now ident
 	counting.SetLimit(histogramConcurrency)
 	for i, cr := range info.Ranges {
 		counting.Go(func() (err error) {
-			byRange[i], err = b.countRange(ctx, cr, &h)
+			byRange[i], err = b.countRange(ctx, cr, &h, usersRead(cr, end))
 			return err
 		})
 	}
@@ -127,9 +131,21 @@ func (b *Browser) oldestAppendTime(info *catalog.Topic) (oldest ident.Timestamp,
 	return oldest, nil
 }
 
-// countRange returns the counts of one range, or nil if they are all zero. It bisects the intervals, so that a period
+// usersRead returns an upper bound of the user records of a range that are before a cursor.
+func usersRead(cr *catalog.Range, c cursors.Cursor) uint64 {
+	i := slices.IndexFunc(c.Entries, func(e cursors.Entry) bool { return e.KeyRange.Contains(cr.KeyRange.First) })
+	switch at := c.Entries[i].Place; {
+	case at.Range < cr.ID:
+		return 0
+	case at.Range == cr.ID:
+		return at.Users()
+	}
+	return math.MaxUint64
+}
+
+// countRange returns the counts of the first most records of a range, or nil if they are all zero. It bisects the intervals, so that a period
 // without records costs no further seeks.
-func (b *Browser) countRange(ctx context.Context, cr *catalog.Range, h *Histogram) ([]uint64, error) {
+func (b *Browser) countRange(ctx context.Context, cr *catalog.Range, h *Histogram, most uint64) ([]uint64, error) {
 	var err error
 	usersBefore := func(step int) uint64 {
 		if err == nil && ctx.Err() != nil {
@@ -140,7 +156,7 @@ func (b *Browser) countRange(ctx context.Context, cr *catalog.Range, h *Histogra
 		}
 		p, seekErr := b.segments.seekRange(cr, min(h.From+h.Step*ident.Timestamp(step), h.To))
 		err = seekErr
-		return p.Users()
+		return min(p.Users(), most)
 	}
 	steps := len(h.Counts)
 	first, last := usersBefore(0), usersBefore(steps)

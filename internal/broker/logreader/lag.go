@@ -15,7 +15,8 @@ import (
 // Lag is how far a reader is behind the end of a topic.
 type Lag struct {
 	// Records is the number of unread user records. For a reader that compaction has overtaken, it includes the copies
-	// that stand in for the records that it missed. It also includes those that were removed from thinned batches.
+	// that stand in for the records that it missed. It also includes those that were removed from thinned batches,
+	// aborted ones, and those that wait for a Kafka transaction.
 	Records uint64
 	// Oldest is the append time of the oldest unread record, or 0 if there is none. If that record cannot be read
 	// now, it is the time of the last record of its segment.
@@ -56,6 +57,9 @@ func (s *Segments) AppendTime(ctx context.Context, p keyindex.Place) (at ident.T
 	}
 	err = s.RecordsAt(ctx, []keyindex.Place{p}, func(_ int, h *batch.Header, _ *batch.View) { at = h.AppendTime })
 	if cr, ok := s.info().Range(p.Range); ok && err != nil {
+		if errors.Is(err, errUndecided) {
+			return s.estimateAppendTime(cr, p.Offset, p.Offset+1)
+		}
 		return segmentTime(cr, p.Offset, err)
 	}
 	return at, err

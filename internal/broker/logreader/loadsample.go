@@ -28,7 +28,7 @@ type Load struct {
 func (s *Segments) RecentLoad(cr *catalog.Range) Load {
 	end := s.Committed(cr).Offset
 	from := max(firstLocal(cr), end-min(end, sampleRecords))
-	batches, err := s.ReadRange(cr, from, storage.Limit{Bytes: sampleBytes, Records: sampleRecords})
+	batches, err := s.readRange(cr, from, storage.Limit{Bytes: sampleBytes, Records: sampleRecords}, readUncommitted)
 	if err != nil {
 		return Load{}
 	}

@@ -20,6 +20,7 @@
 //  3. Skip records that were trimmed or lost, and report them as a [Gap].
 //  4. Read the ranges round-robin, up to their high watermarks. Each segment is read from the
 //     local replica if that has the data, and otherwise from a remote one or from the [Bucket].
+//     A range ends early at an open Kafka transaction, and aborted batches become holes.
 //  5. If the read reached the known end, confirm that end with the leaders, because the high
 //     watermark of a remote range may be stale. This is free for a range leased locally.
 //  6. If there is nothing to deliver, wait on [Log.Notifier] and repeat from step 2.
@@ -44,6 +45,7 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 	"github.com/quirelog/quire/internal/storage"
 )
 
@@ -92,6 +94,9 @@ type Topic interface {
 	LearnFromReplicas()
 	// WatchLeaders subscribes to high watermark updates from the remote leaders of the topic's ranges.
 	WatchLeaders()
+	// TxnView returns, without blocking, the known view of the Kafka transactions in the partition that a range belongs to, or nil.
+	// used is false if none are known. The methods that update the high watermarks update the views too.
+	TxnView(*catalog.Range) (view *kafkatxn.View, used bool)
 }
 
 // State is an immutable snapshot of a topic, derived from one version of its catalog entry.

@@ -81,9 +81,8 @@ func endBeforeLoss(list [][]byte, lost ident.Offset) ([][]byte, error) {
 	if !h.Empty() {
 		return nil, status.New(status.DataCorrupt, "the batch at offset %d has records, but covers the lost offset %d", h.Base, lost)
 	}
-	hole := batch.Hole(h.Kind, uint32(lost-h.Base))
-	batch.Stamp{Epoch: h.Epoch, Base: h.Base, UserBefore: h.UserBefore, Chain: h.Chain, AppendTime: h.AppendTime}.Apply(hole)
-	return append(slices.Clip(before), hole), nil
+	h.Count = uint32(lost - h.Base)
+	return append(slices.Clip(before), h.Emptied()), nil
 }
 
 // markLost is called when no replica has the record at an offset. If the loss is permanent, it remembers that for

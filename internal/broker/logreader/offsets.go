@@ -150,7 +150,7 @@ func (r *Segment) scanAppendTime(from, to ident.Offset) (ident.Timestamp, error)
 			return 0, err
 		}
 		h, err := batch.ParseHeader(b)
-		if err != nil || h.Kind == batch.Data && !h.Empty() {
+		if err != nil || h.Kind == batch.Data && !h.Empty() && !r.source.isKnownAborted(r.in, &h, b) {
 			return h.AppendTime, err
 		}
 	}

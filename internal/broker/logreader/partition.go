@@ -132,18 +132,18 @@ func (p Partition) Place(offset int64) (cursors.Place, error) {
 	for stale := 0; ; stale++ {
 		c := p.chain()
 		offset = max(offset, c.start())
-		at, err := p.place(c.rangeAt(offset), offset)
+		at, err := p.l.segments.placeOfKafkaOffset(c.rangeAt(offset), offset)
 		if err == nil && p.stillOpen(c.active) || stale == maxStaleAttempts || !p.isOutdated(c) {
 			return at, err
 		}
 	}
 }
 
-// place is Place for an offset in cr. It finds the segment in the catalog.
+// placeOfKafkaOffset is Partition.Place for an offset in cr. It finds the segment in the catalog.
 // The record is at most as many positions after its dense position as the segment
 // has internal records, so a bisection needs few steps.
-func (p Partition) place(cr *catalog.Range, offset int64) (cursors.Place, error) {
-	first, end := firstPlace(cr), p.l.segments.Committed(cr)
+func (s *Segments) placeOfKafkaOffset(cr *catalog.Range, offset int64) (cursors.Place, error) {
+	first, end := firstPlace(cr), s.Committed(cr)
 	users := uint64(offset) - cr.KafkaOffset(0)
 	switch {
 	case users >= end.Users():
@@ -156,13 +156,13 @@ func (p Partition) place(cr *catalog.Range, offset int64) (cursors.Place, error)
 		g := &cr.Segments[i]
 		open, hidden = &g.OpenSegment, uint64(g.End)-g.UserBefore-g.Users
 	}
-	seg := p.l.segments.Segment(cr, open)
+	seg := s.Segment(cr, open)
 	low, high := open.Base+ident.Offset(users-open.UserBefore), ident.Offset(users+hidden)
 	for low < high {
 		mid := low + (high-low)/2
 		before, err := seg.UserBefore(mid)
 		switch {
-		case err != nil && (seg.LostAt(mid, err) || p.l.segments.lostAt(cr, mid) != nil):
+		case err != nil && (seg.LostAt(mid, err) || s.lostAt(cr, mid) != nil):
 			high = mid // the read reports the loss if it gets that far
 		case err != nil:
 			return cursors.Place{}, err
@@ -239,6 +239,8 @@ type PartitionRead struct {
 	Next int64
 	// NoZstd is set by the caller if the consumer is too old for that codec.
 	NoZstd bool
+	// Uncommitted is set by the caller if the consumer also wants the aborted and undecided records of transactions.
+	Uncommitted bool
 	// Bytes is the size of the slices as they are sent, and Held is the size of the buffers that they point into.
 	Bytes, Held int
 	// Full is set if a read has stopped because the next batch does not fit, or probably would not.
@@ -247,6 +249,8 @@ type PartitionRead struct {
 	memory []storage.Batches
 	// records counts the records of the slices, for the metrics.
 	records int
+	// aborted is the stored size of the aborted batches that were passed.
+	aborted int
 }
 
 // Release frees the memory of the slices.
@@ -256,7 +260,7 @@ func (r *PartitionRead) Release() {
 	}
 }
 
-// Read adds whole batches to r, up to the known high watermark and to about maxBytes more of r.Bytes. If first is set, the
+// Read adds whole batches to r, up to the known high watermark or stable offset, and to about maxBytes more of r.Bytes. If first is set, the
 // fetch has no records yet. Read then adds a batch of any size, and waits for the bucket if necessary. Records that are
 // permanently lost are skipped. The error is cursor_invalid if r.Next has been trimmed.
 func (p Partition) Read(r *PartitionRead, mark *Bookmark, maxBytes int, first bool) error {
@@ -273,12 +277,12 @@ func (p Partition) read(r *PartitionRead, mark *Bookmark, maxBytes int, first bo
 		switch start, end := p.bounds(c); {
 		case r.Next < start:
 			return p.outOfRange(r.Next)
-		case r.Next >= end:
+		case r.Next >= end, !r.Uncommitted && r.Next >= p.l.stableOffset(c.active, end):
 			return nil
 		}
 		more, err := p.readOnce(c.rangeAt(r.Next), r, mark, limit, first && len(r.Slices) == 0)
 		switch {
-		case err == nil && !more:
+		case err == nil && !more, isHeld(err):
 			return nil
 		case err == nil:
 		case stale < maxStaleAttempts && p.isOutdated(c):
@@ -296,7 +300,7 @@ func (p Partition) read(r *PartitionRead, mark *Bookmark, maxBytes int, first bo
 func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark, limit int, first bool) (more bool, err error) {
 	s := &p.l.segments
 	if mark.in != cr.ID || mark.next != r.Next || mark.at < cr.First().Offset {
-		at, err := p.place(cr, r.Next)
+		at, err := s.placeOfKafkaOffset(cr, r.Next)
 		if err != nil {
 			return false, err
 		}
@@ -319,7 +323,7 @@ func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark,
 	if mark.stored < mark.sent {
 		size = max(int(int64(size)*int64(mark.stored)/int64(mark.sent)), 1)
 	}
-	batches, err := s.ReadRange(cr, mark.at, storage.Limit{Bytes: size, Records: math.MaxInt32})
+	batches, err := s.readRange(cr, mark.at, storage.Limit{Bytes: size, Records: math.MaxInt32}, isolation(r.Uncommitted))
 	if errors.Is(err, errLost) && s.markLost(cr, mark.at) && s.lostAt(cr, mark.at) != nil {
 		return true, nil
 	}
@@ -328,14 +332,15 @@ func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark,
 	}
 	had := len(r.Slices)
 	more, err = r.add(batches.List, cr, mark, limit, first)
+	if r.aborted += batches.aborted; r.aborted >= MaxFetchBytes {
+		r.Full, more = true, false
+	}
 	if len(r.Slices) == had {
 		batches.Release()
 		return more, err
 	}
-	r.memory = append(r.memory, batches)
-	for _, b := range batches.List {
-		r.Held += len(b)
-	}
+	kept := totalSize(batches.List)
+	r.memory, r.Held = append(r.memory, batches.Batches), r.Held+kept+min(kept, batches.aborted)
 	return more, err
 }
 

@@ -68,7 +68,7 @@ func (b *Browser) storedRecord(in ident.RangeID, h *batch.Header, v *batch.View,
 // invalid_argument, data_corrupt and unavailable.
 func (b *Browser) Record(ctx context.Context, id string) (found StoredRecord, err error) {
 	err = b.Visit(ctx, id, func(p keyindex.Place, h *batch.Header, v *batch.View) error {
-		before, err := b.cursorBefore(p, h.AppendTime)
+		before, err := b.cursorBefore(ctx, p, h.AppendTime)
 		if err == nil {
 			found = b.storedRecord(p.Range, h, v, before)
 		}
@@ -90,7 +90,7 @@ func (b *Browser) Visit(ctx context.Context, id string, f func(keyindex.Place, *
 		}
 	}
 	list, err := b.segments.CommittedAt(ctx, p)
-	if errors.Is(err, ErrCompacted) || err == nil && len(list.List) == 0 {
+	if errors.Is(err, ErrCompacted) || errors.Is(err, errUndecided) || err == nil && len(list.List) == 0 {
 		return notFound
 	}
 	if err != nil {
@@ -122,8 +122,8 @@ func (b *Browser) hasID(p keyindex.Place, h *batch.Header, v *batch.View, id str
 }
 
 // cursorBefore returns a cursor that is just before the given record in that record's range, and at the given
-// time in ranges that hold other keys.
-func (b *Browser) cursorBefore(p keyindex.Place, at ident.Timestamp) (cursors.Cursor, error) {
+// time in ranges that hold other keys. It stays before the open Kafka transactions.
+func (b *Browser) cursorBefore(ctx context.Context, p keyindex.Place, at ident.Timestamp) (cursors.Cursor, error) {
 	c, err := b.locator.seekTime(at)
 	if err != nil {
 		return c, err
@@ -138,5 +138,8 @@ func (b *Browser) cursorBefore(p keyindex.Place, at ident.Timestamp) (cursors.Cu
 		}
 		offsets[cr.ID] = max(p.Offset, cr.First().Offset)
 	}
-	return b.locator.cursorAt(info, offsets)
+	if c, err = b.locator.cursorAt(info, offsets); err != nil {
+		return c, err
+	}
+	return b.locator.limitToStable(ctx, c)
 }

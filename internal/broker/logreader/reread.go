@@ -39,7 +39,7 @@ func (s *Segments) BatchAt(p keyindex.Place) (storage.Batches, error) {
 func (s *Segments) CommittedAt(ctx context.Context, p keyindex.Place) (storage.Batches, error) {
 	s.topic.Refresh() // the record may be in a segment that was just opened
 	list, err := s.BatchAt(p)
-	if err != nil || len(list.List) > 0 {
+	if err != nil && !isHeld(err) || len(list.List) > 0 {
 		return list, err
 	}
 	if err := s.topic.SyncWatermarks(ctx); err != nil {

@@ -26,12 +26,16 @@ func (l *locator) resolve(ctx context.Context, s Start) (cursors.Cursor, *Gap, e
 		c, err := l.start()
 		return c, nil, err
 	case StartEnd:
-		if err := l.topic.SyncWatermarks(ctx); err != nil {
-			return cursors.Cursor{}, nil, err
-		}
-		return l.anchorAtRestore(l.end()), nil, nil
+		c, err := l.confirmedEnd(ctx)
+		return l.anchorAtRestore(c), nil, err
+	case StartHighWatermark:
+		err := l.topic.SyncWatermarks(ctx)
+		return l.anchorAtRestore(l.end()), nil, err
 	case StartTime:
 		c, err := l.resolveTime(ctx, s.Time)
+		if err == nil {
+			c, err = l.limitToStable(ctx, c)
+		}
 		return l.anchorAtRestore(c), nil, err
 	case StartVersion:
 		return l.resolveVersion(ctx, s.Position, s.Version)
@@ -99,8 +103,9 @@ func (l *locator) skipRemoved(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 }
 
 // end returns the cursor at the known high watermarks of the active ranges.
-func (l *locator) end() cursors.Cursor {
-	state := l.topic.State()
+func (l *locator) end() cursors.Cursor { return l.endOf(l.topic.State()) }
+
+func (l *locator) endOf(state *State) cursors.Cursor {
 	c := cursors.Cursor{Topic: l.id}
 	for _, cr := range state.ActiveRanges {
 		c.Entries = append(c.Entries, cursors.Entry{KeyRange: cr.KeyRange, Place: l.segments.Committed(cr)})
@@ -235,6 +240,11 @@ func (l *locator) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, erro
 		return nil, nil
 	}
 	l.segments.setOffset(cr, &e.Place, sealed)
+	// A read-only primary's leaders still append their own records after the final cut. Losing only those is no gap. Once retention has
+	// reached this offset, the counts can be equal by chance.
+	if at.Users() == e.Place.Users() && (sealed > cr.Start || cr.Start == 0) {
+		return nil, nil
+	}
 	return &Gap{Reason: GapLost, Records: at.Users() - min(at.Users(), e.Place.Users()), Known: true}, nil
 }
 
@@ -296,11 +306,10 @@ func (s Start) RefineNotFound(host Host, err error) error {
 	return err
 }
 
-// newest returns the cursor before approximately the newest n records. It steps back from the end of each
-// active range by an equal share of n.
-func (l *locator) newest(n uint64) cursors.Cursor {
+// newest moves a cursor from the end to before approximately the newest n records. It steps back in each
+// range by an equal share of n.
+func (l *locator) newest(c cursors.Cursor, n uint64) cursors.Cursor {
 	state := l.topic.State()
-	c := l.end()
 	share := ident.Offset(n / uint64(len(c.Entries)))
 	for i := range c.Entries {
 		p := &c.Entries[i].Place

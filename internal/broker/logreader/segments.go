@@ -2,6 +2,7 @@ package logreader
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,17 +23,34 @@ type Segments struct {
 	// lost holds the segments whose last records are missing from every replica. It maps each segment's ID to
 	// the first lost offset.
 	lost sync.Map
+	// undecided maps the ID of a range to an undecidedBatch.
+	undecided sync.Map
 }
 
 // ReadRange reads committed batches from the segment that contains offset. The result is empty at the end of
 // the range. If that segment has been replaced and is gone, the batches are those of its replacement, so the first may
 // overlap the batches of an earlier call.
+//
+// The aborted batches of Kafka transactions become holes. The result ends before an undecided batch, and the error is unavailable if that
+// is the first.
 func (s *Segments) ReadRange(cr *catalog.Range, offset ident.Offset, limit storage.Limit) (storage.Batches, error) {
+	list, err := s.readRange(cr, offset, limit, readCommitted)
+	return list.Batches, err
+}
+
+func (s *Segments) readRange(cr *catalog.Range, offset ident.Offset, limit storage.Limit, level isolation) (list rangeRead, err error) {
 	open, ok := cr.Find(offset)
 	if !ok {
-		return storage.Batches{}, nil
+		return list, nil
 	}
-	list, err := s.readOpen(cr, &open, offset, limit)
+	if level == readCommitted && s.isStillUndecided(cr, open.ID, offset) {
+		return list, errUndecided
+	}
+	if list.Batches, err = s.readOpen(cr, &open, offset, limit); err == nil && level == readCommitted {
+		if err = s.keepDecided(cr, &open, &list); isHeld(err) {
+			return list, err
+		}
+	}
 	if err == nil {
 		if lost, ok := inheritedLoss(cr, offset); ok && offset < lost {
 			list.List, err = endBeforeLoss(list.List, lost)
@@ -46,8 +64,8 @@ func (s *Segments) ReadRange(cr *catalog.Range, offset ident.Offset, limit stora
 	})
 	switch {
 	case next != nil && offset >= next.in.First().Offset && s.lostAt(next.in, offset) == nil:
-		return s.ReadRange(next.in, offset, limit)
-	case changed:
+		return s.readRange(next.in, offset, limit, level)
+	case changed || errors.Is(err, errOutdatedSegment):
 		err = storage.ErrOutOfRange // the current catalog shows the caller that the offset is trimmed or lost
 	}
 	return list, err

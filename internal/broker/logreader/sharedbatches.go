@@ -57,6 +57,8 @@ type sharedBatch struct {
 	header batch.Header
 	*batch.Unpacked
 	used bool
+	// aborted is rangeRead.aborted in the first batch of each read.
+	aborted int
 }
 
 func (p *sharedBatch) size() int {
@@ -172,7 +174,7 @@ func (p *sharedBatchCache) expire() {
 // do not fsync every write are excluded: a crash can lose their committed records, and the offsets are then
 // reused for different ones.
 func (l *Log) canShareRead(s *readResult, p *rangePart) bool {
-	return !p.Whole && s.match == nil && len(s.next.Gaps) == 0 && !l.info().Settings.Weak()
+	return !p.Whole && s.match == nil && len(s.next.Gaps) == 0 && !l.info().Settings.Weak() && s.isolation == readCommitted
 }
 
 // readShared is the variant of readNext that uses the shared cache.
@@ -194,14 +196,14 @@ func (l *Log) readShared(s *readResult, p *rangePart, b readLimits) (some, done 
 		})
 		s.addPicked(p, picked)
 	}
-	size := int(cmp.Or(h.RawSize, h.Size)) // a hole has no payload
+	size := int(cmp.Or(h.RawSize, h.Size)) + next.aborted // a hole has no payload
 	s.scanned, s.shared = s.scanned+size, s.shared+size
 	return true, s.advance(h, p, skip, passed, n, b), nil
 }
 
 // unpack reads and unpacks batches of a range for the shared cache, starting at the given offset.
 func (l *Log) unpack(cr *catalog.Range, in segmentKey, at ident.Offset, limit storage.Limit) ([]*sharedBatch, error) {
-	batches, err := l.segments.ReadRange(cr, at, limit)
+	batches, err := l.segments.readRange(cr, at, limit, readCommitted)
 	if err != nil {
 		return nil, err
 	}
@@ -214,6 +216,7 @@ func (l *Log) unpack(cr *catalog.Range, in segmentKey, at ident.Offset, limit st
 			return nil, err
 		}
 		b := &sharedBatch{in: in, header: h}
+		b.aborted, batches.aborted = batches.aborted, 0
 		if l.inStream(&h) && !h.Empty() {
 			b.Unpacked, err = batch.Unpack(raw, func(v *batch.View) ident.Position { return cursors.Position(cr.KeyRange, v.Key, v.Offset) })
 			if err != nil {

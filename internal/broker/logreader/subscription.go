@@ -165,7 +165,18 @@ func (s *Subscription) onStall() error {
 	return nil
 }
 
-func (s *Subscription) backlog() uint64 { return s.l.countUnread(s.at) }
+// backlog estimates the records that the subscriber could read now. It is not slow because a Kafka transaction is open.
+func (s *Subscription) backlog() uint64 {
+	if n := s.l.countUnread(s.at); n <= s.maxBacklog || !s.l.hasTransactions() {
+		return n
+	}
+	end, err := s.l.locator.stableEnd()
+	if err != nil {
+		return 0 // the next stall checks again
+	}
+	unread := s.l.countUnreadUser(s.at).Records
+	return unread - min(unread, s.l.countUnreadUser(end.Share(s.at.KeyRanges())).Records)
+}
 
 // push reads one delivery within the given limits. If a filter rejected everything that was scanned but the log
 // has more, the delivery is empty and more is true.
@@ -234,22 +245,27 @@ func (s *Subscription) applyOverflowPolicy() {
 		return
 	}
 	s.stalled = false
-	if s.backlog() <= s.maxBacklog {
+	if s.overflow == OverflowBlock || s.backlog() <= s.maxBacklog {
+		return
+	}
+	end, err := s.l.locator.stableEnd()
+	if err != nil {
 		return
 	}
 	switch s.overflow {
 	case OverflowDropOldest:
-		s.skipTo(s.l.locator.newest(s.maxBacklog))
+		s.skipTo(s.l.locator.newest(end, s.maxBacklog))
 	case OverflowDropNewest:
 		if s.dropped == nil {
 			s.dropped = &pendingSkip{after: s.maxBacklog}
 		}
-		s.dropped.to = s.l.locator.end()
+		s.dropped.to = end
 	}
 }
 
 // skipTo advances the cursor and records the skipped records as an overflow gap.
 func (s *Subscription) skipTo(to cursors.Cursor) {
+	to = to.Later(s.at) // the reader may be up to date in some ranges
 	if s.l.countUnread(s.at) <= s.l.countUnread(to) {
 		return
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// This file reads the producers' times of a segment's records.
+// This file reads the producers' times of a segment's records. As in Kafka, aborted and undecided records count.
 
 const (
 	// timeReadBytes is the stored size of one read, and so of a block in the timeCache.
@@ -48,7 +48,7 @@ func (s *Segments) readTimes(ctx context.Context, cr *catalog.Range, from, to id
 	if lost := s.lostAt(cr, from); lost != nil {
 		return timeRead{next: min(lost.offset, to), lost: true}, nil
 	}
-	batches, err := s.ReadRange(cr, from, storage.Limit{Bytes: timeReadBytes, Records: int(min(to-from, 1<<30))})
+	batches, err := s.readRange(cr, from, storage.Limit{Bytes: timeReadBytes, Records: int(min(to-from, 1<<30))}, readUncommitted)
 	if errors.Is(err, errLost) && s.markLost(cr, from) {
 		if lost := s.lostAt(cr, from); lost != nil {
 			return timeRead{next: min(lost.offset, to), lost: true}, nil

@@ -75,7 +75,7 @@ func sparedRanges(info *catalog.Topic, b boundary, before Start, at cursors.Curs
 		switch before.Kind {
 		case StartTime:
 			passed = passed || cr.LastTime < before.Time
-		case StartCursor, StartEnd:
+		case StartCursor, StartEnd, StartHighWatermark:
 			passed = passed || readUpTo(cr, at) >= max(cr.First().Offset, 1)
 		}
 		spared[cr.ID] = !passed

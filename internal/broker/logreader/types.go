@@ -48,6 +48,8 @@ const (
 	StartTime
 	StartCursor
 	StartVersion
+	// StartHighWatermark is like StartEnd, but does not stop at open Kafka transactions. It is not for readers.
+	StartHighWatermark
 )
 
 // FetchRequest holds the parameters of Fetch.
@@ -88,7 +90,7 @@ type Delivery struct {
 	// Gap, if not nil, describes records that are missing before the first record.
 	Gap *Gap
 	// AtEnd reports that Cursor is past every record that was acknowledged before
-	// the fetch or the subscription began, at any broker.
+	// the fetch or the subscription began, at any broker, except those that wait for an open Kafka transaction.
 	AtEnd bool
 	// Reserved is the number of bytes that a subscription reserved for this delivery from the budget in
 	// SubscribeRequest.Memory. The caller must return them to that budget; Delivery.Release does not.

@@ -21,11 +21,7 @@ func (t *turn) compact(ctx context.Context, active *catalog.Range) (more bool, e
 	if !t.info.Settings.Compact || !clockOK {
 		return false, nil
 	}
-	p := rewriteplan.Partition{
-		Topic: t.info, Active: active, Now: now,
-		Written: func(g *catalog.SealedSegment) ident.Timestamp { return t.cfg.Topics.SegmentWritten(t.info.ID, g) },
-	}
-	p.OpenBytes, p.OpenSince = t.topic.OpenRecords(active)
+	p := t.partition(active, now)
 	due := p.Due()
 	if due.Horizon && t.isHorizonSafe(active) {
 		after := active.Compacted()
@@ -52,6 +48,15 @@ func (t *turn) compact(ctx context.Context, active *catalog.Range) (more bool, e
 	}
 	t.metrics.passes.Inc()
 	return pass.Result().Clean < due.End, t.noteCompaction(ctx, active, pass.Result())
+}
+
+func (t *turn) partition(active *catalog.Range, now ident.Timestamp) rewriteplan.Partition {
+	p := rewriteplan.Partition{
+		Topic: t.info, Active: active, Now: now, Txns: t.txns,
+		Written: func(g *catalog.SealedSegment) ident.Timestamp { return t.cfg.Topics.SegmentWritten(t.info.ID, g) },
+	}
+	p.OpenBytes, p.OpenSince = t.topic.OpenRecords(active)
+	return p
 }
 
 func (t *turn) runPass(ctx context.Context, pass *rewriteplan.Pass, spans []rewriteplan.Span) error {
@@ -94,7 +99,7 @@ func (t *turn) findMovedKeys(ctx context.Context, moved *rewriteplan.MovedKeys) 
 	}
 	for _, r := range moved.Sources {
 		for i := range r.Segments {
-			if _, err := t.scan(ctx, r, &r.Segments[i], add); err != nil {
+			if _, err := t.scanStored(ctx, r, &r.Segments[i], add); err != nil { // an undecided value may yet commit
 				return err
 			}
 		}

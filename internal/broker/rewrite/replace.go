@@ -36,6 +36,7 @@ func (t *turn) replace(ctx context.Context, id ident.RangeID, run rewriteplan.Ru
 		return err
 	}
 	out := rewriteplan.NewOutput(t.info, r, f, &t.thinner)
+	t.aborted = 0
 	commit, err := t.write(ctx, r, out)
 	if err == nil {
 		err = t.replicate(ctx, r, commit.Seal)
@@ -45,7 +46,7 @@ func (t *turn) replace(ctx context.Context, id ident.RangeID, run rewriteplan.Ru
 	}
 	if err == nil {
 		t.metrics.written.Add(float64(out.Bytes()))
-		t.metrics.removed.Add(float64(out.Removed))
+		t.metrics.removed.Add(float64(out.Removed + t.aborted))
 		t.cfg.Log.Debug("replaced segments", "topic", t.topic.Name(), "range", id, "segments", len(run), "before", run.Bytes(), "after", out.Bytes())
 		return nil
 	}

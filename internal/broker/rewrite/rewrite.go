@@ -1,5 +1,5 @@
 // Package rewrite removes records from the sealed segments of logs, by replacing those segments. It compacts partitions, sweeps erased keys
-// out of a log, and merges small segments, as package rewriteplan decides.
+// out of a log, purges aborted records, and merges small segments, as package rewriteplan decides.
 //
 // A node does one piece of work at a time, for the ranges that it leads. It needs no lease for that: the catalog admits one attempt per
 // range, and only while its inputs are unchanged. All progress is in the catalog, so any node continues after a crash.
@@ -43,6 +43,8 @@ type Limits struct {
 	MapBytes int64
 	// Rate, if not 0, limits the bytes per second that are read. In any case, the work pauses while producers use the disk.
 	Rate int64
+	// Disabled keeps all segments as they are, in a broker that only interprets a backup.
+	Disabled bool
 }
 
 // Config configures a Rewriter. Only the limits are optional.
@@ -97,6 +99,9 @@ func (w *Rewriter) Memory() int64 { return w.memory.Load() }
 
 // Run does the work that is due, until ctx is done.
 func (w *Rewriter) Run(ctx context.Context) {
+	if w.cfg.Disabled {
+		return
+	}
 	for range tasks.Every(ctx, w.cfg.Interval) {
 		for w.isSupported() && !w.cfg.Topics.ReadOnly() && w.visitTopics(ctx) {
 		}
@@ -140,7 +145,7 @@ func (w *Rewriter) visitTopics(ctx context.Context) (more bool) {
 }
 
 func mayNeedWork(t *catalog.Topic) bool {
-	return t.Settings.Compact || t.Swept() < t.LastErasure() ||
+	return t.Settings.Compact || t.KafkaTxns || t.Swept() < t.LastErasure() ||
 		slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool { return r.Replacing != nil || rewriteplan.NextMerge(t, r) != nil })
 }
 

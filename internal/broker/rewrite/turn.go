@@ -21,15 +21,19 @@ type turn struct {
 	state *rangeState
 	// info is the catalog entry on which the work was decided.
 	info    *catalog.Topic
+	txns    rewriteplan.Txns
 	thinner batch.Thinner
+	// aborted counts the records that scan has hidden.
+	aborted int
 	// yield and rate pace the reads. The first read sets them.
 	yield func(context.Context)
 	rate  *pacer.Pacer
 }
 
-// take does one step of a sweep or a merge, and then any compaction that is due. It reports whether there may be more to do.
+// take does one step of a sweep or a merge, any compaction that is due, and one step of a purge. It reports whether there may be more to do.
 func (t *turn) take(ctx context.Context, active ident.RangeID) (more bool, err error) {
-	for _, step := range []func(context.Context, *catalog.Range) (bool, error){t.sweepOrMerge, t.compact} {
+	t.loadTxns(active)
+	for _, step := range []func(context.Context, *catalog.Range) (bool, error){t.sweepOrMerge, t.compact, t.purge} {
 		t.topic.Refresh()
 		t.info = t.topic.Info()
 		if r, ok := t.info.Range(active); ok && !r.Sealed() {
@@ -48,7 +52,7 @@ func (t *turn) sweepOrMerge(ctx context.Context, active *catalog.Range) (worked 
 		if r.Replacing != nil { // its writer has failed, or no longer leads
 			return true, t.abort(ctx, r)
 		}
-		if segments, done, due := rewriteplan.NextSweep(t.info, r); due {
+		if segments, done, due := rewriteplan.NextSweep(t.info, r, t.txns); due {
 			if err = t.filter(ctx, r, segments, rewriteplan.Unerased{Erased: t.info.ErasedRecords(done.Through)}); err == nil {
 				_, err = t.propose(ctx, done)
 			}
@@ -56,7 +60,7 @@ func (t *turn) sweepOrMerge(ctx context.Context, active *catalog.Range) (worked 
 		}
 	}
 	for _, r := range ranges {
-		if run := rewriteplan.NextMerge(t.info, r); run != nil {
+		if run := rewriteplan.NextMerge(t.info, r); run != nil && t.txns.IsDecided(r, &run[len(run)-1]) {
 			return true, t.replace(ctx, r.ID, run, rewriteplan.Everything{})
 		}
 	}
@@ -68,6 +72,9 @@ func (t *turn) filter(ctx context.Context, r *catalog.Range, segments []catalog.
 	shrinks := map[ident.SegmentID]bool{}
 	for i := range segments {
 		g := &segments[i]
+		if shrinks[g.ID] = t.txns.HasAborts(r, g); shrinks[g.ID] {
+			continue
+		}
 		_, err := t.scan(ctx, r, g, func(h *batch.Header, b []byte) (stop bool, err error) {
 			shrinks[g.ID], err = rewriteplan.Drops(f, &t.thinner, r, h, b)
 			return shrinks[g.ID], err
@@ -84,8 +91,11 @@ func (t *turn) filter(ctx context.Context, r *catalog.Range, segments []catalog.
 	return nil
 }
 
-// scan visits the batches of a segment until it is told to stop, or the rest is permanently lost. It returns the offset that it reached.
-func (t *turn) scan(ctx context.Context, r *catalog.Range, g *catalog.SealedSegment, visit func(*batch.Header, []byte) (stop bool, err error)) (ident.Offset, error) {
+// batchVisitor receives a batch with its header. It must not retain either.
+type batchVisitor func(*batch.Header, []byte) (stop bool, err error)
+
+// scanStored visits the batches of a segment until it is told to stop, or the rest is permanently lost. It returns the offset that it reached.
+func (t *turn) scanStored(ctx context.Context, r *catalog.Range, g *catalog.SealedSegment, visit batchVisitor) (ident.Offset, error) {
 	if t.yield == nil {
 		t.yield, t.rate = repair.Pacer(t.cfg.Store), pacer.New(t.cfg.Rate, 10*time.Millisecond)
 	}

@@ -37,7 +37,7 @@ func (t *Topic) SealKeys(ctx context.Context, keys [][]byte) error {
 	for i, key := range keys {
 		positions[i] = keyspace.PositionOf(key)
 	}
-	for end := (logreader.Start{Kind: logreader.StartEnd}); ; {
+	for end := (logreader.Start{Kind: logreader.StartHighWatermark}); ; {
 		plan, err := t.log.PlanTrim(ctx, end)
 		if err != nil {
 			return err

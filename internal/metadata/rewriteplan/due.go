@@ -15,7 +15,7 @@ const (
 	minSealBytes = 256 << 10
 )
 
-// Partition is what decides whether a partition is compacted.
+// Partition is what decides whether a partition is compacted or purged.
 type Partition struct {
 	Topic  *catalog.Topic
 	Active *catalog.Range
@@ -24,6 +24,7 @@ type Partition struct {
 	OpenSince ident.Timestamp
 	// Holds has the offsets from which groups and queues still need the ranges.
 	Holds map[ident.RangeID]ident.Offset
+	Txns  Txns
 	Now   ident.Timestamp
 	// Written returns when a segment was last written, by the present cluster time.
 	Written func(*catalog.SealedSegment) ident.Timestamp
@@ -75,7 +76,7 @@ type measurement struct {
 	// clean and dirty are the sizes of the compacted segments and the others. No record of the latter is older than dirtySince.
 	clean, dirty uint64
 	dirtySince   ident.Timestamp
-	// waiting is set if further sealed segments are too young, or held for readers.
+	// waiting is set if further sealed segments are too young, held for readers, or undecided.
 	waiting bool
 }
 
@@ -87,7 +88,7 @@ func (p *Partition) measure(lag time.Duration) measurement {
 		for i := range r.Segments {
 			g := &r.Segments[i]
 			written := p.Written(g)
-			if m.waiting = p.Now.Sub(written) < lag || held && g.End > hold; m.waiting {
+			if m.waiting = p.Now.Sub(written) < lag || held && g.End > hold || !p.Txns.IsDecided(r, g); m.waiting {
 				return m
 			}
 			m.spans[len(m.spans)-1].Segments, m.end = r.Segments[:i+1], r.KafkaOffset(g.UserBefore+g.Users)

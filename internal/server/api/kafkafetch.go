@@ -18,6 +18,8 @@ type KafkaFetch struct {
 	Wait               time.Duration
 	// NoZstd is set if the consumer is too old for that codec.
 	NoZstd bool
+	// Uncommitted also returns the aborted and undecided records of transactions.
+	Uncommitted bool
 }
 
 // KafkaRead is the part of a fetch for one partition.
@@ -34,8 +36,8 @@ type KafkaRead struct {
 
 // KafkaFetched is the result of a KafkaRead.
 type KafkaFetched struct {
-	// Start is the partition's first offset, and End its high watermark.
-	Start, End int64
+	// Start is the partition's first offset, Stable its last stable offset or -1, and End its high watermark.
+	Start, Stable, End int64
 	// Slices holds whole batches, which are shared and must not be modified. The first of a fetch may exceed the limits.
 	Slices []KafkaSlice
 	// Bytes is the sum of their sizes; see KafkaSlice.Size. Held is the size of the buffers that they point into.
@@ -63,7 +65,7 @@ func (f *KafkaFetcher) Fetch(ctx context.Context, req KafkaFetch) (results []Kaf
 			continue
 		}
 		if p.Partition, p.Err = finder.findInEpoch(q.Topic, q.Partition, q.CurrentEpoch); p.Err == nil {
-			p.Next, p.MaxBytes, p.NoZstd, p.Err = q.Offset, q.MaxBytes, req.NoZstd, throttle()
+			p.Next, p.MaxBytes, p.NoZstd, p.Uncommitted, p.Err = q.Offset, q.MaxBytes, req.NoZstd, req.Uncommitted, throttle()
 		}
 	}
 	maxBytes := s.meter.ReadSize(min(max(req.MaxBytes, 1), MaxFetchBytes))
@@ -74,6 +76,7 @@ func (f *KafkaFetcher) Fetch(ctx context.Context, req KafkaFetch) (results []Kaf
 		p, res := &parts[i], &results[i]
 		if res.Slices, res.Bytes, res.Held, res.Err = p.Slices, p.Bytes, p.Held, p.Err; p.Partition != (topics.Partition{}) {
 			res.Start, res.End = p.Partition.Bounds()
+			res.Stable = p.Partition.Stable(res.Start, res.End)
 		}
 		for _, slice := range p.Slices {
 			stored += len(slice.Batch)

@@ -38,6 +38,8 @@ type KafkaOffsetQuery struct {
 	Time      int64
 	// CurrentEpoch, if positive, must be the partition's leader epoch.
 	CurrentEpoch int32
+	// Committed ends the partition at its last stable offset. As in Kafka, a search may still find an aborted record.
+	Committed bool
 }
 
 // searches reports whether the query depends on the contents of records.
@@ -97,7 +99,13 @@ func (k Kafka) syncPartitions(ctx context.Context, queries []KafkaOffsetQuery) (
 
 func (k Kafka) offsetAt(ctx context.Context, p topics.Partition, q *KafkaOffsetQuery) KafkaOffset {
 	p.Topic().Refresh()
-	switch start, end := p.SyncedBounds(); {
+	start, end := p.SyncedBounds()
+	if q.Committed && q.Time != KafkaEarliest {
+		if end = p.Stable(start, end); end == logreader.UnknownStable {
+			return KafkaOffset{-1, -1, KafkaNoEpoch, leader.ErrNoLeader}
+		}
+	}
+	switch {
 	case q.Time == KafkaLatest:
 		return KafkaOffset{Offset: end, Time: -1}
 	case q.Time == KafkaEarliest:
@@ -114,7 +122,7 @@ func (k Kafka) offsetAt(ctx context.Context, p topics.Partition, q *KafkaOffsetQ
 	default:
 		match, err = p.SeekRecordTime(ctx, ident.Timestamp(min(q.Time, math.MaxInt64/1000)*1000))
 	}
-	if err != nil || match.Offset < 0 {
+	if err != nil || match.Offset < 0 || q.Committed && match.Offset >= end {
 		return KafkaOffset{-1, -1, KafkaNoEpoch, err}
 	}
 	return KafkaOffset{Offset: match.Offset, Time: time.UnixMicro(int64(match.Time)).UnixMilli()}

@@ -26,6 +26,8 @@ const (
 	lastFetchOfKafkaGo = 10
 	// firstFetchByID is the first version of Fetch that has the IDs of topics in place of their names.
 	firstFetchByID = 13
+	// readUncommitted is the isolation level that ignores transactions.
+	readUncommitted = 0
 )
 
 // fetcher serves the fetches of one session.
@@ -43,7 +45,7 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 	}
 	q := api.KafkaFetch{
 		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), NoZstd: req.Version < firstFetchWithZstd,
-		Wait: min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait),
+		Wait: min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait), Uncommitted: req.IsolationLevel == readUncommitted,
 	}
 	if k.requestMemory.bytes > 0 {
 		q.Wait = min(q.Wait, maxLargeFetchWait)
@@ -155,7 +157,7 @@ func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, req *kmsg.Fetch
 	}
 	r.ends = append(r.ends, len(r.chunks))
 	out.Default()
-	out.Partition, out.HighWatermark, out.LastStableOffset, out.LogStartOffset = partition, res.End, res.End, res.Start
+	out.Partition, out.HighWatermark, out.LastStableOffset, out.LogStartOffset = partition, res.End, res.Stable, res.Start
 	if len(r.chunks) == had { // otherwise the next fetch meets the error
 		out.ErrorCode = k.errorCode(err)
 	}

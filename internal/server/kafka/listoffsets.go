@@ -28,6 +28,7 @@ func listOffsets(k *call, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsRe
 			out.Partition, out.Offset, out.Timestamp = p.Partition, -1, -1
 			if out.ErrorCode = k.errorCode(checkOffsetQuery(req.Version, p.Timestamp, mentions[partition{t.Topic, p.Partition}])); out.ErrorCode == 0 {
 				q := api.KafkaOffsetQuery{Topic: t.Topic, Partition: p.Partition, Time: p.Timestamp, CurrentEpoch: p.CurrentLeaderEpoch}
+				q.Committed = req.IsolationLevel != readUncommitted
 				queries, pending = append(queries, q), append(pending, out)
 			}
 		}

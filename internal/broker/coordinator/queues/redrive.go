@@ -164,7 +164,7 @@ func (rd *redriver) loadMarkers(ctx context.Context) (map[string]string, error) 
 // may still be applied.
 func (rd *redriver) writeMarkers(ctx context.Context, letters []*storedLetter) error {
 	q := rd.q
-	end, err := q.b.Resolve(ctx, q.topic, logreader.Start{Kind: logreader.StartEnd})
+	end, err := q.b.Resolve(ctx, q.topic, logreader.Start{Kind: logreader.StartHighWatermark})
 	if err != nil {
 		return err
 	}
@@ -212,7 +212,10 @@ func (rd *redriver) searchMessages(ctx context.Context, cursor string, wanted, f
 				"topic", q.topic, "queue", q.name, "records", len(wanted), "searched_bytes", searched)
 			return nil
 		}
-		d, err := q.b.Fetch(ctx, logreader.FetchRequest{Topic: q.topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: cursor}})
+		d, err := q.b.Fetch(ctx, logreader.FetchRequest{
+			Topic: q.topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: cursor},
+			Filter: logreader.Filter{Uncommitted: true}, // they may follow an open Kafka transaction
+		})
 		if status.CodeOf(err) == status.CursorInvalid {
 			return nil // the topic was restored from a backup that ends before this cursor
 		}
