@@ -183,6 +183,38 @@ func TestRequestsFromBeforeRestoreAreChecked(t *testing.T) {
 	})
 }
 
+func TestMemberFromBeforeRestoreCannotCommitWithoutEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.partitioned("t", 1)
+		b.fill("t", 1, 3)
+		c := b.dial()
+		commit := func(group string, j *kmsg.JoinGroupResponse, offset int64) int16 {
+			req := commitRequest(group, "t", 0, offset)
+			req.MemberID, req.Generation, req.Topics[0].Partitions[0].LeaderEpoch = j.MemberID, j.Generation, -1
+			return c.commit(req)
+		}
+		members := map[string]*kmsg.JoinGroupResponse{"old": c.joinAlone("old", "t", 0)}
+		expectCode(t, commit("old", members["old"], 2), nil)
+		next := b.restored()
+		members["later"] = c.joinAlone("later", "t", 0)
+		next.fill("t", 1, 4)
+		c = next.dial()
+		for group, want := range map[string]int64{"old": 2, "later": -1} {
+			j := members[group]
+			expectCode(t, c.heartbeat(group, j), kerr.UnknownMemberID)
+			if commit(group, j, 5) == 0 {
+				t.Errorf("group %s accepted a lost offset", group)
+			}
+			c.joinAlone(group, "t", 0) // it may get the old member's generation
+			expectCode(t, commit(group, j, 5), kerr.UnknownMemberID)
+			if got := c.committed(group, "t", 0); got != want {
+				t.Errorf("group %s is at offset %d, want %d", group, got, want)
+			}
+		}
+	})
+}
+
 func TestIdempotentProducerContinuesAfterRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startBroker(t)
