@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
 )
@@ -40,7 +42,7 @@ type Result struct {
 	Status
 	// Restored is nil if the directory had been promoted before.
 	Restored *archive.Restored
-	// Warnings lists the steps that failed without preventing the promotion.
+	// Warnings lists the steps that failed without preventing the promotion, and the risks that remain.
 	Warnings []string
 }
 
@@ -117,13 +119,7 @@ func (p *promotion) decide(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, p.withdraw(ctx))
 	}
-	if risk != nil && !errors.Is(risk, errNotFinal) {
-		p.warn("the source may have newer data", risk)
-	}
-	if risk == nil && !p.Drill && s.Owner == "" {
-		p.warnings = append(p.warnings, "backups cannot show that the primary has stayed read-only since the final one: "+
-			"if it has not, its later writes are lost")
-	}
+	p.warnOfLoss(risk)
 	if s.ShareBucket && !p.Drill {
 		if err := p.request(ctx, func(ctx context.Context) error { return p.mirror.MarkInherited(ctx, p.cfg.Source.Bucket) }); err != nil {
 			p.warn("the old primary may delete tiered segments that this cluster needs, so keep it stopped", err)
@@ -132,6 +128,22 @@ func (p *promotion) decide(ctx context.Context) error {
 	s.Lossless, s.Drill, s.Error = risk == nil, p.Drill, ""
 	p.pending.Store(0)
 	return p.enter(Promoting)
+}
+
+// warnOfLoss adds the warnings about writes that may be lost. risk is the cause, or nil if none is known.
+func (p *promotion) warnOfLoss(risk error) {
+	if risk != nil && !errors.Is(risk, errNotFinal) {
+		p.warn("the source may have newer data", risk)
+	}
+	switch _, stored := p.mirror.Stored(); {
+	case p.Drill:
+	case risk == nil && p.state.Owner == "":
+		p.warnings = append(p.warnings, "backups cannot show that the primary has stayed read-only since the final one: "+
+			"if it has not, its later writes are lost")
+	case risk != nil && slices.ContainsFunc(slices.Collect(stored.After(catalog.Name{})), (*catalog.Topic).Partitioned):
+		p.warnings = append(p.warnings, "lost Kafka offsets are issued again: rewind the consumers that take no offsets from a group, "+
+			"or they may skip records; see docs/operate/standby.md")
+	}
 }
 
 var errNotFinal = errors.New("the primary was not read-only at its newest manifest")
