@@ -153,7 +153,8 @@ func (r *restoreJob) restore(ctx context.Context) (Restored, error) {
 	}
 	later, err := relaxSettings(state, expiry, a.Bucket != "" && !r.takeover.Drill)
 	if err == nil && to.Only == nil {
-		err = state.SkipIssuedIDs(catalog.Restore{Taken: ident.TimestampOf(a.Began), Now: now, Random: ident.NewIncarnation()})
+		lossless := a.Final && !r.takeover.MayLoseWrites
+		err = state.SkipIssuedIDs(catalog.Restore{Taken: ident.TimestampOf(a.Began), Now: now, Random: ident.NewIncarnation(), Lossless: lossless})
 	}
 	if err != nil {
 		return Restored{Summary: a}, err

@@ -129,6 +129,20 @@ func TestNodesThatJoinDrillChangeNothingInBucket(t *testing.T) {
 	})
 }
 
+func TestOnlyLosslessPromotionKeepsTimeline(t *testing.T) {
+	inPrimarySite(t, 1, nil, func(t *testing.T, s *primarySite) {
+		s.stopWrites()
+		cutOff := faultfs.New(faultfs.Config{})
+		s.must(followOnce(t, cutOff, s.bucket))
+		_, err := standby.Promote(t.Context(), standby.Config{FS: cutOff, Dir: "d"}, standby.PromoteOptions{AcceptLoss: true})
+		s.must(err)
+		planned, forced := open(t, s.promoted(standby.PromoteOptions{})).Topics.Timeline(), open(t, cutOff).Topics.Timeline()
+		if old := s.nodes[0].Topics.Timeline(); planned != old || forced == old {
+			t.Errorf("the timeline %d is %d after a switchover, and %d after a promotion without the source", old, planned, forced)
+		}
+	})
+}
+
 func TestRevocationInReadOnlyClusterReplacesFinalManifest(t *testing.T) {
 	inPrimarySite(t, 1, nil, func(t *testing.T, s *primarySite) {
 		access := s.nodes[0].Access
