@@ -53,8 +53,10 @@ type Identity struct {
 
 // Token is the stored metadata of a login token. The secret itself is never stored.
 type Token struct {
-	Hash    Hash
-	Created time.Time
+	Hash Hash
+	// Verifier checks SCRAM logins. It is empty if an earlier release has stored the token, until that is next presented.
+	Verifier string
+	Created  time.Time
 	// Expires is zero if the token never expires.
 	Expires time.Time
 	// Used is the time of the last login, accurate to a day, or zero if the token has never been used.
@@ -155,6 +157,8 @@ type storedIdentity struct {
 }
 
 type storedToken struct {
+	// Hash has the hexadecimal hash, and then any verifier after a space. Earlier releases ignore what follows the hash, whereas
+	// another field would lock the identity out of their nodes.
 	Hash    string `json:"sha256"`
 	Created int64  `json:"created"`
 	Expires int64  `json:"expires,omitempty"`
@@ -172,6 +176,9 @@ func (i *Identity) Encode() []byte {
 	}
 	for _, t := range i.Tokens {
 		one := storedToken{Hash: hex.EncodeToString(t.Hash[:]), Created: t.Created.Unix()}
+		if t.Verifier != "" {
+			one.Hash += " " + t.Verifier
+		}
 		if !t.Expires.IsZero() {
 			one.Expires = t.Expires.Unix()
 		}
@@ -217,6 +224,7 @@ func Decode(b []byte) (*Identity, error) {
 		if n, err := hex.Decode(one.Hash[:], []byte(t.Hash[:min(len(t.Hash), 2*len(one.Hash))])); err != nil || n != len(one.Hash) {
 			return nil, errors.New("stored identity has an invalid token hash")
 		}
+		_, one.Verifier, _ = strings.Cut(t.Hash, " ")
 		if t.Expires != 0 {
 			one.Expires = time.Unix(t.Expires, 0)
 		}

@@ -40,8 +40,8 @@ type Config struct {
 const (
 	// fetchTimeout limits one fetch of the keys, including discovery.
 	fetchTimeout = 5 * time.Second
-	// maxClockSkew is the tolerated difference between the provider's clock and this host's.
-	maxClockSkew = time.Minute
+	// MaxClockSkew is the tolerated difference between the provider's clock and this host's.
+	MaxClockSkew = time.Minute
 	// maxTokenBytes is the maximum size of a token.
 	maxTokenBytes = 16 << 10
 )
@@ -89,7 +89,7 @@ func (p *Provider) Verify(ctx context.Context, token string) (name string, ends 
 	}
 	check := &signatureCheck{cache: p.keys, keys: keys}
 	id, err := oidc.NewVerifier(p.cfg.Issuer, check, &oidc.Config{
-		ClientID: p.cfg.Audience, Now: func() time.Time { return p.cfg.Clock().Add(-maxClockSkew) },
+		ClientID: p.cfg.Audience, Now: func() time.Time { return p.cfg.Clock().Add(-MaxClockSkew) },
 		SupportedSigningAlgs: algorithms[string](),
 	}).Verify(ctx, token)
 	// The signing keys could not be fetched, so the token may still be valid. Return a retryable error, because
@@ -113,7 +113,7 @@ func (p *Provider) Verify(ctx context.Context, token string) (name string, ends 
 			return "", ends, err
 		}
 	}
-	return name, id.Expiry.Add(maxClockSkew), nil
+	return name, id.Expiry.Add(MaxClockSkew), nil
 }
 
 // checkEmailVerified validates the claim email_verified, which some providers send as text and others omit.

@@ -157,10 +157,21 @@ type Credentials struct {
 	// Cookie is the value of a login cookie. If set, it authenticates the client instead of its login or
 	// certificate.
 	Cookie string
+	// Proof, if set, authenticates the client instead of its login or certificate.
+	Proof Proof
 	// Names lists the identities in the client's verified certificate.
 	Names []string
 	// From is the client's network address.
 	From string
+}
+
+// Proof shows that a client has a token without revealing it, as in SCRAM.
+type Proof interface {
+	// User returns the name that the client claims.
+	User() string
+	// Match returns the index of the verifier of the client's token, or -1. An empty verifier takes as long to check as
+	// any other, and matches nothing.
+	Match(verifiers []string) int
 }
 
 // Names returns the identities in a client's certificate, in order of preference: URIs, DNS names, email
