@@ -9,7 +9,7 @@ import (
 // addBatches adds the records that the reader wants from a range's stored batches to the result. It returns
 // true if the read has reached its limits or its end offset (p.Until). If a batch begins with trimmed records,
 // the rest is always copied into a new batch, so that the trimmed records do not leave the broker. So are the records
-// of a thinned batch, which released clients could not read.
+// of a thinned batch or one with broker time, which released clients could not read.
 func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (bool, error) {
 	for _, raw := range batches {
 		h, err := batch.ParseHeader(raw)
@@ -28,7 +28,7 @@ func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (b
 		case p.Whole && s.match == nil && s.leavesForNextRead(&h, n, b):
 			s.ended = true
 			return true, nil
-		case h.Kind == batch.Data && !h.Thinned && p.Whole && s.match == nil && h.Base >= p.cr.Floor.Offset && !shouldCopy(&h, min(n, b.records-s.records)):
+		case h.Kind == batch.Data && !h.Thinned && !h.BrokerTime && p.Whole && s.match == nil && h.Base >= p.cr.Floor.Offset && !shouldCopy(&h, min(n, b.records-s.records)):
 			if s.records > 0 && s.bytes+deliveredSize(&h) > maxResponseBytes {
 				return true, nil
 			}

@@ -52,6 +52,9 @@ func (a *Admin) Create(ctx context.Context, n catalog.Name, typ catalog.TopicTyp
 func (a *Admin) create(ctx context.Context, cmd catalog.CreateTopic, settings map[string]string) (TopicInfo, error) {
 	b, n, typ := a.b, cmd.Name, cmd.Type
 	parsed, err := catalog.ParseSettings(settings)
+	if err == nil {
+		err = parsed.CheckPolicyChange(catalog.DefaultSettings(), settings)
+	}
 	if err != nil {
 		return TopicInfo{}, err
 	}

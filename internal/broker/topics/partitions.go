@@ -59,6 +59,7 @@ func (p Partition) Append(pieces [][]byte, done func(leader.Result, error)) {
 	b, settings := p.r.b, &p.r.t.Info().Settings
 	limits := batch.Limits{
 		MaxValue: int(settings.MaxValueBytes), Keyed: settings.Compact, KafkaForm: true, Thinned: true, LargeHeaders: b.allowsLargeHeaders(),
+		BrokerTime: true,
 	}
 	for _, piece := range pieces {
 		if _, err := batch.Validate(piece, limits); err != nil {
@@ -85,7 +86,7 @@ func (p Partition) Append(pieces [][]byte, done func(leader.Result, error)) {
 
 // needsKafkaFormVersion reports whether appending a piece stores that version of the batch format, which skipped offsets have too.
 func needsKafkaFormVersion(piece []byte) bool {
-	return batch.InKafkaForm(piece) || batch.SkipsOffsets(piece)
+	return batch.InKafkaForm(piece) || batch.SkipsOffsets(piece) || batch.HasBrokerTime(piece)
 }
 
 // Prepare locks older nodes out of the cluster if they could not read one of the pieces. It blocks only the first time.

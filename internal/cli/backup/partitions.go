@@ -138,6 +138,8 @@ type partitionWriter struct {
 	next, records uint64
 	// shifted is set once offsets without a record have been left out, which happens only without canSkip.
 	canSkip, shifted bool
+	// brokerTime is the batch.Options.BrokerTime of builder.
+	brokerTime bool
 }
 
 func newPartitionWriter(admin *client.Admin, topic string, partition int, start uint64, canSkip bool) *partitionWriter {
@@ -156,6 +158,9 @@ func (w *partitionWriter) copy(ctx context.Context, b *batch.Reader, base uint64
 	if compressed && untouched && !h.Thinned && h.RawSize >= wholeBatchBytes {
 		return w.copyWhole(ctx, stored, base, h.Count)
 	}
+	if err := w.followTimeType(ctx, h); err != nil {
+		return err
+	}
 	for h.Kind == batch.Data && b.Next() {
 		if err := w.add(ctx, *b.Record(), base+uint64(b.Record().Offset-h.Base)); err != nil {
 			return err
@@ -165,6 +170,18 @@ func (w *partitionWriter) copy(ctx context.Context, b *batch.Reader, base uint64
 		}
 	}
 	return b.Err()
+}
+
+// followTimeType starts another batch if the records of h have another type of time than those before them. A cluster that
+// cannot skip offsets does not know that type either, and gets only the times.
+func (w *partitionWriter) followTimeType(ctx context.Context, h *batch.Header) error {
+	if h.Kind != batch.Data || h.Empty() || h.BrokerTime == w.brokerTime || !w.canSkip {
+		return nil
+	}
+	err := w.flush(ctx)
+	w.brokerTime = h.BrokerTime
+	w.builder.Reset(batch.Options{Producer: batch.KafkaProducer(), BrokerTime: h.BrokerTime})
+	return err
 }
 
 func (w *partitionWriter) copyWhole(ctx context.Context, stored []byte, base uint64, count uint32) error {

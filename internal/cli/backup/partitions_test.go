@@ -92,6 +92,37 @@ func TestRestoredTopicKeepsKafkaCompression(t *testing.T) {
 	})
 }
 
+func TestRestoredTopicKeepsBrokerTimesAndCleanupPolicy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const configs = "cleanup.policy=compact;message.timestamp.type=LogAppendTime"
+		c, ctx := newInMemory(t, faultbucket.New(), "partitions", "1", "compact", "true", "kafka-configs", configs), t.Context()
+		for i := range 4 {
+			b := batch.NewBuilder(batch.Options{Producer: batch.PlacedProducer(int64(i)), BrokerTime: i%3 != 0})
+			must(t, b.AddSequenced(&record.Record{Key: []byte{byte(i)}, Time: time.UnixMilli(int64(i + 1))}, 1))
+			must(t, c.Admin().RestoreBatch(ctx, "orders", 0, b.Finish()))
+		}
+		dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
+		create(t, dir, c, archive.Config{})
+		_, err := dir.RestoreTopics(ctx, backup.TopicTarget{Client: c.Client, Topic: "orders", As: "again"})
+		must(t, err)
+		found, err := c.node.Topics.Lookup("again")
+		must(t, err)
+		p, err := found.Partition(0)
+		must(t, err)
+		read, got := logreader.PartitionRead{}, ""
+		must(t, p.Read(&read, new(logreader.Bookmark), 1<<20, true))
+		for _, s := range read.Slices {
+			var r batch.Reader
+			for must(t, r.Reset(s.Batch)); r.Next(); {
+				got += fmt.Sprintf("%d:%t ", int64(r.Record().Time/1000), r.Header().BrokerTime)
+			}
+		}
+		if s := found.Info().Settings; got != "1:false 2:true 3:true 4:false " || !s.Compact || s.KafkaConfigs != configs {
+			t.Errorf("got %q with %+v", got, s)
+		}
+	})
+}
+
 func TestEveryRestoreKeepsPartitionsAndOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bucket, ctx := faultbucket.New(), t.Context()

@@ -261,6 +261,9 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 	if t.Settings.Compact {
 		maps.DeleteFunc(settings, func(name, _ string) bool { return slices.Contains(compactionSettings, name) })
 	}
+	if t.Settings.KafkaConfigs != "" {
+		settings["compact"] = "false" // a stored cleanup.policy of compact is rejected unless the setting is named
+	}
 	layout := layoutOf(t)
 	if err := r.checkLayout(t, layout); err != nil {
 		return client.Topic{}, err
@@ -309,6 +312,9 @@ func (r *topicRestore) adoptEmpty(ctx context.Context, t *catalog.Topic, name st
 	}
 	changes := maps.Clone(settings)
 	maps.DeleteFunc(changes, func(name, value string) bool { return there.Settings[name] == value })
+	if changes["kafka-configs"] != "" {
+		changes["compact"] = settings["compact"]
+	}
 	if len(changes) == 0 {
 		return there.Topic, nil
 	}

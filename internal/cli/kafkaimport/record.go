@@ -48,14 +48,18 @@ func originOf(r *record.Record) (origin, bool) {
 type incoming struct {
 	origin
 	record.Record
-	// codec is that of the source's batch.
-	codec kafkarecords.Codec
+	// codec is that of the source's batch, and brokerTime is set if that has the type LogAppendTime.
+	codec      kafkarecords.Codec
+	brokerTime bool
 }
 
 // convert returns the record to store for r. An elastic topic would drop records whose message IDs repeat, so there that
 // header gets another name.
 func convert(r *kgo.Record, elastic bool) incoming {
-	in := incoming{origin{r.Partition, r.Offset}, record.Record{Key: r.Key, Value: r.Value, Time: r.Timestamp}, kafkarecords.Codec(r.Attrs.CompressionType())}
+	in := incoming{
+		origin: origin{r.Partition, r.Offset}, Record: record.Record{Key: r.Key, Value: r.Value, Time: r.Timestamp},
+		codec: kafkarecords.Codec(r.Attrs.CompressionType()), brokerTime: r.Attrs.TimestampType() > 0,
+	}
 	if in.Time.IsZero() {
 		in.Time = in.Time.Add(time.Microsecond) // the start of the year 1 would be taken for a record without a time
 	}
@@ -125,13 +129,14 @@ func sizeOfAll(records []incoming) (n uint64) {
 const roundBytes = 4 << 20
 
 // nextRound returns the longest prefix of records that fits in one batch, which has at least one record. No key is therefore
-// in two batches of a round, and a failed batch cannot be overtaken. A partition's records span no more offsets than a batch can cover.
+// in two batches of a round, and a failed batch cannot be overtaken. A partition's records span no more offsets than a batch can cover,
+// and have one type of time.
 func nextRound(records []incoming) []incoming {
 	size, first := 0, records[0].origin
 	for i := range records {
 		if records[i].partition != first.partition {
 			first = records[i].origin
-		} else if records[i].offset-first.offset >= batch.MaxHole {
+		} else if records[i].offset-first.offset >= batch.MaxHole || i > 0 && records[i].brokerTime != records[i-1].brokerTime {
 			return records[:i]
 		}
 		if size += sizeOf(&records[i].Record); i > 0 && size > roundBytes || i == batch.MaxRecords {

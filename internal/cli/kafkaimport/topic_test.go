@@ -65,6 +65,32 @@ func TestCopyKeepsCodecAndLargeHeaders(t *testing.T) {
 	})
 }
 
+func TestCopyKeepsLogAppendTimes(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.send(&kgo.Record{Topic: "orders"})
+		_, err := w.producer.Request(w.Context(), &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "orders",
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "message.timestamp.type", Value: new("LogAppendTime")}},
+		}}})
+		w.check(err)
+		for range 2 {
+			w.send(&kgo.Record{Topic: "orders"})
+			time.Sleep(time.Second)
+		}
+		w.run(config{})
+		w.check(w.kafka(kafkaAddress).ProduceSync(w.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+		got := w.poll(w.kafka(kafkaAddress, kgo.ConsumeTopics("orders")), 4)
+		for i, want := range w.poll(w.kafka(sourceAddress, kgo.ConsumeTopics("orders")), 3) {
+			if !got[i].Timestamp.Equal(want.Timestamp) || got[i].Attrs.TimestampType() != int8(min(i, 1)) {
+				w.Errorf("record %d has %v of type %d, want %v of type %d", i, got[i].Timestamp, got[i].Attrs.TimestampType(), want.Timestamp, want.Attrs.TimestampType())
+			}
+		}
+		if got[3].Attrs.TimestampType() != 1 {
+			w.Error("a new record has kept its producer's time")
+		}
+	})
+}
+
 func TestImportContinuesThroughLeaderMovesAndRestarts(t *testing.T) {
 	inAllModes(t, func(w *world) {
 		w.produce(40)

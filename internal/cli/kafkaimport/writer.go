@@ -103,9 +103,9 @@ func (w *partitionWriter) send(ctx context.Context, partition int32, encoded []b
 	return false, err
 }
 
-// encode returns a batch with records of one partition and, if keepGaps is set, the offsets between them.
+// encode returns a batch with records of one partition and, if keepGaps is set, the offsets between them and their type of time.
 func encode(records []incoming, producer *batch.Producer, keepGaps bool) ([]byte, error) {
-	builder := batch.Acquire(batch.Options{LargeHeaders: true, Producer: producer})
+	builder := batch.Acquire(batch.Options{LargeHeaders: true, Producer: producer, BrokerTime: keepGaps && records[0].brokerTime})
 	defer builder.Release()
 	var codec kafkarecords.Codec
 	for i := range records {

@@ -15,6 +15,8 @@ type Options struct {
 	MaxValue int
 	// LargeHeaders raises the limit of a record's headers to MaxStoredHeaderBytes.
 	LargeHeaders bool
+	// BrokerTime sets Header.BrokerTime.
+	BrokerTime bool
 	// Producer, if not nil, supplies the deduplication fields of an idempotent producer, and is read when
 	// Finish is called. The Builder sets Producer.First in the batch to the first record's sequence number,
 	// which must exceed Producer.Prev.
@@ -195,6 +197,7 @@ func (b *Builder) Finish() []byte {
 		RawSize:     uint32(len(raw) - headroom),
 		BaseTime:    b.enc.baseTime,
 		HasProducer: b.opts.Producer != nil,
+		BrokerTime:  b.opts.BrokerTime,
 	}
 	if b.holes > 0 {
 		h.thin(b.count)

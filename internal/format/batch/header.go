@@ -10,7 +10,7 @@ import (
 
 // FORMAT.md describes the layout. Integers are little-endian.
 const (
-	// Version is the version of all batches but those that are thinned or in the Kafka form, which have KafkaFormVersion.
+	// Version is the version of all batches but those that are thinned, are in the Kafka form or have BrokerTime, which have KafkaFormVersion.
 	Version          = 1
 	KafkaFormVersion = 2
 	// HeaderSize is the size of the fixed header.
@@ -46,7 +46,8 @@ const (
 	attrProducer    = 0x0010
 	attrSparse      = 0x0020
 	attrThinned     = 0x0040
-	attrKnown       = attrCompression | attrKind | attrProducer | attrSparse | attrThinned
+	attrBrokerTime  = 0x0080
+	attrKnown       = attrCompression | attrKind | attrProducer | attrSparse | attrThinned | attrBrokerTime
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -77,6 +78,8 @@ type Header struct {
 	Sparse bool
 	// Thinned is set if some or all of the offsets that the batch covers have no record.
 	Thinned bool
+	// BrokerTime is set if a broker has assigned the records' times, which Kafka calls LogAppendTime.
+	BrokerTime bool
 	// Count is the number of records or, in a thinned batch, of offsets covered. It is at least 1.
 	Count uint32
 	// RawSize is the uncompressed size of the payload.
@@ -168,6 +171,7 @@ func ParseHeader(b []byte) (Header, error) {
 		Kind:        Kind(attr & attrKind >> attrKindShift),
 		Sparse:      attr&attrSparse != 0,
 		Thinned:     attr&attrThinned != 0,
+		BrokerTime:  attr&attrBrokerTime != 0,
 		Kept:        le.Uint16(b[atKept:]),
 		HasProducer: attr&attrProducer != 0,
 		Count:       le.Uint32(b[atCount:]),
@@ -192,6 +196,9 @@ func (h *Header) encode(b []byte) {
 	if h.Thinned {
 		attr |= attrThinned
 	}
+	if h.BrokerTime {
+		attr |= attrBrokerTime
+	}
 	le := binary.LittleEndian
 	le.PutUint32(b[atMagic:], magic)
 	le.PutUint32(b[atVersion:], uint32(h.version()))
@@ -207,7 +214,7 @@ func (h *Header) encode(b []byte) {
 }
 
 func (h *Header) version() byte {
-	if h.Compression == KafkaForm || h.Thinned {
+	if h.Compression == KafkaForm || h.Thinned || h.BrokerTime {
 		return KafkaFormVersion
 	}
 	return Version

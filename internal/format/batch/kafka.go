@@ -17,10 +17,15 @@ type KafkaMark struct {
 	Continues bool
 	// Transactional is set if the records count only once their transaction has been committed.
 	Transactional bool
+	// WantsTime asks the leader to call SetTime. A restore or an import leaves it unset, and so keeps the original times.
+	WantsTime bool
 }
 
 // transactionalBit stores KafkaMark.Transactional in the session.
 const transactionalBit = 1 << 48
+
+// wantsTimeBit stores KafkaMark.WantsTime in the session.
+const wantsTimeBit = 1 << 56
 
 // KafkaSequences is the number of Kafka's sequence numbers, after which they start again at 0.
 const KafkaSequences = 1 << 31
@@ -48,6 +53,9 @@ func (m KafkaMark) Producer() Producer {
 	if m.Transactional {
 		session |= transactionalBit
 	}
+	if m.WantsTime {
+		session |= wantsTimeBit
+	}
 	return Producer{ID: m.ID, Session: session, First: 1, KeyRange: kafkaKeyRange}
 }
 
@@ -56,5 +64,6 @@ func KafkaMarkOf(p *Producer) (KafkaMark, bool) {
 	return KafkaMark{
 		ID: p.ID, Epoch: uint16(p.Session >> 32), Sequence: uint32(p.Session % KafkaSequences), Continues: p.Session&KafkaSequences != 0,
 		Transactional: p.Session&(transactionalBit|placedBit) == transactionalBit,
+		WantsTime:     p.Session&(wantsTimeBit|placedBit) == wantsTimeBit,
 	}, p.KeyRange == kafkaKeyRange
 }

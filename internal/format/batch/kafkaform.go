@@ -23,10 +23,20 @@ type KafkaSection struct {
 	Size int
 	// BaseMillis is the time to which the records' times are relative, and HighestMillis is the highest of those times.
 	BaseMillis, HighestMillis int64
+	// BrokerTime is Header.BrokerTime. All records then have the time BaseMillis, whatever their deltas are.
+	BrokerTime bool
 	// LastDelta is the offset delta of the last record.
 	LastDelta int
 	// Data holds the compressed records, whose offset deltas are relative to the batch's Base.
 	Data []byte
+}
+
+// millisOf returns the time of the section's record in d.
+func (s *KafkaSection) millisOf(d *kafkarecords.Decoder) int64 {
+	if s.BrokerTime {
+		return s.BaseMillis
+	}
+	return s.BaseMillis + d.TimeDelta
 }
 
 // Byte offsets of the fields that precede KafkaSection.Data in the payload.
@@ -74,7 +84,7 @@ func KafkaSectionOf(b []byte, h *Header) (s KafkaSection, ok bool) {
 		return s, false
 	}
 	return KafkaSection{
-		Codec: kafkarecords.Codec(codec), Size: int(size), LastDelta: int(last), Data: b[h.kafkaDataAt():],
+		Codec: kafkarecords.Codec(codec), Size: int(size), LastDelta: int(last), Data: b[h.kafkaDataAt():], BrokerTime: h.BrokerTime,
 		BaseMillis: int64(le.Uint64(p[atKafkaBase:])), HighestMillis: int64(le.Uint64(p[atKafkaHighest:])),
 	}, true
 }
@@ -174,7 +184,7 @@ func (t *translator) translate(dst, b []byte, h *Header, strict bool) ([]byte, e
 		if rest, err = d.Next(rest); err != nil {
 			return nil, fmt.Errorf("%w: Kafka record %d of %d: %w", ErrCorrupt, i+1, h.Records(), err)
 		}
-		millis := s.BaseMillis + d.TimeDelta
+		millis := s.millisOf(d)
 		r.SetKafka(d, millis)
 		enc.gap = uint64(d.OffsetDelta - last - 1)
 		size := enc.size(&r)

@@ -29,7 +29,7 @@ func (m *KafkaMeter) Add(r *Record) bool {
 func (m *KafkaMeter) Finish(s *KafkaSection) []byte {
 	var fields [ProducerSize]byte
 	KafkaProducer().put(fields[:])
-	return s.wrap(Header{Count: uint32(m.count), RawSize: uint32(m.size), BaseTime: m.enc.baseTime, HasProducer: true}, fields[:])
+	return s.wrap(Header{Count: uint32(m.count), RawSize: uint32(m.size), BaseTime: m.enc.baseTime, HasProducer: true, BrokerTime: s.BrokerTime}, fields[:])
 }
 
 // valueLimit applies the default and the cap of Options.MaxValue.

@@ -115,6 +115,6 @@ func (p *Picked) finish() {
 	h := &p.header
 	h.Count, h.RawSize = uint32(p.Count), uint32(len(p.Batch)-HeaderSize)
 	h.Sparse, h.HasProducer, h.Compression, h.Chain = true, false, None, 0
-	h.Thinned, h.Kept = false, 0
+	h.Thinned, h.Kept, h.BrokerTime = false, 0, false
 	h.encode(p.Batch)
 }

@@ -70,10 +70,15 @@ func (p *Producer) Rewrite(b []byte) error {
 	const end = HeaderSize + ProducerSize
 	was := crc32.Checksum(b[atAttributes:end], castagnoli)
 	p.put(b[HeaderSize:])
+	h.updateChecksums(b, end, was)
+	return nil
+}
+
+// updateChecksums corrects the checksums of b after a change of b[atAttributes:end], whose checksum was the given one.
+func (h *Header) updateChecksums(b []byte, end int, was uint32) {
 	changed := was ^ crc32.Checksum(b[atAttributes:end], castagnoli)
 	binary.LittleEndian.PutUint32(b[atPayloadCRC:], h.PayloadCRC^crcShift(changed, len(b)-end))
 	Stamp{h.Epoch, h.Base, h.UserBefore, h.Chain, h.AppendTime}.Apply(b)
-	return nil
 }
 
 // put writes p over the first ProducerSize bytes of b.

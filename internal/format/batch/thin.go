@@ -27,7 +27,7 @@ func IsThinned(b []byte) bool { return len(b) > atAttributes && b[atAttributes]&
 // thin marks the header as that of a thinned batch with the given number of records.
 func (h *Header) thin(kept int) {
 	if h.Thinned, h.Kept = true, uint16(kept); kept == 0 {
-		h.Compression, h.RawSize, h.BaseTime = None, 0, 0
+		h.Compression, h.RawSize, h.BaseTime, h.BrokerTime = None, 0, 0, false
 	}
 }
 
@@ -160,7 +160,7 @@ func (t *Thinner) walkKafka(b []byte, h *Header, keep func(*Entry) bool) (kept i
 			return 0, fmt.Errorf("%w: Kafka record %d of %d is malformed", ErrCorrupt, i+1, h.Records())
 		}
 		e.Index, e.Key, e.Tombstone = int(d.OffsetDelta), d.Key, d.Value == nil
-		if e.Time = ident.Timestamp((s.BaseMillis + d.TimeDelta) * 1000); keep(e) {
+		if e.Time = ident.Timestamp(s.millisOf(d) * 1000); keep(e) {
 			t.survivors = append(t.survivors, records[:len(records)-len(rest)]...)
 			kept++
 		}
@@ -186,7 +186,7 @@ func (t *Thinner) finishKafka(h Header, s KafkaSection) (out []byte, err error) 
 		if rest, err = d.Next(rest); err != nil {
 			return nil, fmt.Errorf("%w: Kafka record: %w", ErrCorrupt, err)
 		}
-		millis := s.BaseMillis + d.TimeDelta
+		millis := s.millisOf(d)
 		r.SetKafka(d, millis)
 		enc.gap = uint64(int(d.OffsetDelta) - s.LastDelta - 1)
 		s.HighestMillis, s.LastDelta = max(s.HighestMillis, millis), int(d.OffsetDelta)

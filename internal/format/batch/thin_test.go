@@ -221,6 +221,7 @@ func FuzzThin(f *testing.F) {
 		f.Add(b, uint8(0x12))
 	}
 	f.Add(golden(f, "s2"), uint8(5))
+	f.Add(brokerTimeGolden(f), uint8(1))
 	f.Add(kafkaGolden(f, kafkarecords.LZ4), uint8(5))
 	f.Fuzz(func(t *testing.T, b []byte, mask uint8) {
 		if len(b) < HeaderSize {

@@ -21,6 +21,8 @@ type Limits struct {
 	LargeHeaders, KafkaForm bool
 	// Thinned permits a thinned batch, with which an import or a restore keeps the offsets of its source.
 	Thinned bool
+	// BrokerTime permits Header.BrokerTime.
+	BrokerTime bool
 	// Keyed requires every record to have a key.
 	Keyed bool
 	// Span, if not nil, is extended to cover the positions of all keys. It should start as an invalid (empty)
@@ -45,7 +47,7 @@ func Validate(b []byte, lim Limits) (Header, error) {
 	if h.Kind != lim.Kind || h.Sparse {
 		return Header{}, fmt.Errorf("%w: producers may write only non-sparse data batches", ErrKind)
 	}
-	if h.Compression == KafkaForm && !lim.KafkaForm || h.Thinned && !lim.Thinned {
+	if h.Compression == KafkaForm && !lim.KafkaForm || h.Thinned && !lim.Thinned || h.BrokerTime && !lim.BrokerTime {
 		return Header{}, fmt.Errorf("%w: producers may write only version %d", ErrVersion, Version)
 	}
 	if lim.MaxValue <= 0 {

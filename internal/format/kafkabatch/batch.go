@@ -75,6 +75,7 @@ const (
 	magic = 2
 
 	attributeCodec         = 0x07
+	attributeLogAppendTime = 0x08
 	attributeTransactional = 0x10
 	attributeControl       = 0x20
 )

@@ -46,6 +46,14 @@ func (b *Batch) storedCodec() kafkarecords.Codec {
 	return b.codec
 }
 
+// millisAt returns the time with which a record is converted.
+func (b *Batch) millisAt(delta int64) int64 {
+	if b.Rules.BrokerTime {
+		return 0
+	}
+	return b.baseTime + delta
+}
+
 // Convert returns the records as batches with the fields of batch.KafkaProducer. There are several if one cannot hold them
 // all. The same input is always cut in the same places, whatever the form of the pieces is, so that a retry is recognized.
 //
@@ -84,12 +92,14 @@ func (c *converter) keep(in *source) []byte {
 		if rest, err = c.decode(rest, &r); err != nil || d.OffsetDelta != i || d.Overlong || !meter.Add(&r) {
 			return nil
 		}
-		highest = max(highest, b.baseTime+d.TimeDelta)
+		highest = max(highest, b.millisAt(d.TimeDelta))
 	}
 	if len(rest) > 0 {
 		return nil
 	}
-	return meter.Finish(&batch.KafkaSection{Codec: b.codec, Size: in.total, BaseMillis: b.baseTime, HighestMillis: highest, Data: b.payload})
+	return meter.Finish(&batch.KafkaSection{
+		Codec: b.codec, Size: in.total, BaseMillis: b.millisAt(0), HighestMillis: highest, BrokerTime: b.Rules.BrokerTime, Data: b.payload,
+	})
 }
 
 // rebuild encodes the records again. The size of their native encoding decides where they are cut.
@@ -137,7 +147,7 @@ var converters = sync.Pool{New: func() any { return new(converter) }}
 
 func (c *converter) resetBuilder() {
 	b := &c.from
-	options := batch.Options{MaxValue: c.maxValueBytes, LargeHeaders: b.LargeHeaders, Producer: batch.KafkaProducer()}
+	options := batch.Options{MaxValue: c.maxValueBytes, LargeHeaders: b.LargeHeaders, BrokerTime: b.Rules.BrokerTime, Producer: batch.KafkaProducer()}
 	if b.storedCodec() != kafkarecords.None && !b.KeepForm {
 		options.Compression = batch.S2
 	}
@@ -163,7 +173,7 @@ func (c *converter) decode(section []byte, r *batch.Record) (rest []byte, err er
 	if rest, err = d.Next(section); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	millis := c.from.baseTime + d.TimeDelta
+	millis := c.from.millisAt(d.TimeDelta)
 	if !batch.IsKafkaTime(millis) {
 		return nil, fmt.Errorf("%w: %d is not a number of milliseconds in the years 0 to 9999", ErrTimestamp, millis)
 	}

@@ -13,6 +13,8 @@ type Rules struct {
 	// LimitTimes rejects a time that is not between MinMillis and MaxMillis.
 	LimitTimes           bool
 	MinMillis, MaxMillis int64
+	// BrokerTime discards the producer's times unchecked, and prepares the batch for batch.SetTime.
+	BrokerTime bool
 	// Recompress replaces the producer's codec with Codec.
 	Recompress bool
 	Codec      kafkarecords.Codec
@@ -25,7 +27,7 @@ func (r *Rules) check(key []byte, millis int64) error {
 	switch {
 	case r.RequireKeys && key == nil:
 		return fmt.Errorf("%w: a record must have a key in a topic with cleanup.policy=compact", ErrInvalid)
-	case r.LimitTimes && millis != noTimestamp && (millis < r.MinMillis || millis > r.MaxMillis):
+	case r.LimitTimes && !r.BrokerTime && millis != noTimestamp && (millis < r.MinMillis || millis > r.MaxMillis):
 		return fmt.Errorf("%w: the topic's message.timestamp configs allow %d to %d, got %d", ErrTimestamp, r.MinMillis, r.MaxMillis, millis)
 	}
 	return nil

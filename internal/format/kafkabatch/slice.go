@@ -50,6 +50,11 @@ func (s *Slice) recordsSize(h *batch.Header) int {
 	if section, ok := s.stored(h); ok {
 		return headerBytes + len(section.Data)
 	}
+	if h.BrokerTime && h.Compression != batch.KafkaForm {
+		r := acquireReader(s.Batch, s.Skip)
+		defer releaseReader(r)
+		return measureRuns(r)
+	}
 	if h.Compression != batch.None {
 		const typicalOverhead = 6
 		return headerBytes + int(h.RawSize) + h.Records()*typicalOverhead
@@ -61,7 +66,7 @@ func (s *Slice) recordsSize(h *batch.Header) int {
 
 // Append encodes the slice as one Kafka batch, which consists of what it appends to dst, followed by stored. That is a part of
 // s.Batch, or nil. If the batch cannot be decoded, Append returns dst unchanged, with an error. The Kafka batch ends at its last
-// record, and there is none if all records of the slice have been removed.
+// record, and there is none if all records of the slice have been removed. See appendRuns for the case that needs several batches.
 //
 // A batch in the Kafka form keeps its codec, and the records of any other are sent uncompressed, with one exception. Kafka's
 // size limits apply to compressed batches, so a consumer may be unable to read the uncompressed form of a batch that a Kafka
@@ -91,10 +96,20 @@ func (s *Slice) appendEncoded(dst []byte, limit int) ([]byte, error) {
 	if r.Err() != nil {
 		return dst, r.Err()
 	}
+	if r.Header().BrokerTime {
+		return s.appendRuns(dst, r, limit)
+	}
 	out, section, count := appendSection(append(dst, make([]byte, headerBytes)...), r, s.Skip)
 	if r.Err() != nil || count == 0 {
 		return dst, r.Err()
 	}
+	return s.finishBatch(out, r, &section, s.Offset, count, limit)
+}
+
+// finishBatch compresses the section at the end of out if necessary, and fills in the header that precedes it. After an error,
+// it returns out without the batch.
+func (s *Slice) finishBatch(out []byte, r *batch.Reader, section *batch.KafkaSection, offset, count int64, limit int) ([]byte, error) {
+	dst := out[:len(out)-section.Size-headerBytes]
 	if codec, most := s.codecFor(r, section.Size, limit-headerBytes); codec != kafkarecords.None {
 		data, err := codec.Compress(section.Data)
 		if err != nil {
@@ -105,7 +120,7 @@ func (s *Slice) appendEncoded(dst []byte, limit int) ([]byte, error) {
 		}
 	}
 	b := out[len(dst):]
-	putHeader(b, &section, s.Offset, count, s.Epoch)
+	putHeader(b, section, offset, count, s.Epoch)
 	bigEndian.PutUint32(b[atChecksum:], crc32.Checksum(b[atAttributes:], castagnoli))
 	return out, nil
 }
@@ -130,6 +145,9 @@ func putHeader(b []byte, s *batch.KafkaSection, offset, count int64, epoch int32
 	bigEndian.PutUint32(b[atLeaderEpoch:], uint32(epoch))
 	b[atMagic] = magic
 	bigEndian.PutUint16(b[atAttributes:], uint16(s.Codec))
+	if s.BrokerTime {
+		b[atAttributes+1] |= attributeLogAppendTime
+	}
 	bigEndian.PutUint32(b[atLastOffsetDelta:], uint32(s.LastDelta))
 	bigEndian.PutUint64(b[atBaseTime:], uint64(s.BaseMillis))
 	bigEndian.PutUint64(b[atMaxTime:], uint64(s.HighestMillis))

@@ -81,8 +81,6 @@ func (v Values) Check() error {
 	switch least, most := v.Int(MinCompactionLag), v.Int(MaxCompactionLag); {
 	case least > most:
 		return fmt.Errorf("%s=%d must not exceed %s=%d", MinCompactionLag, least, MaxCompactionLag, most)
-	case v.Get(timestampType) != "CreateTime":
-		return fmt.Errorf("%s must be CreateTime, because Quire keeps the times that producers send", timestampType)
 	case v.Get(remoteStorage) != "false":
 		return fmt.Errorf("%s must be false: use the settings local-age and local-bytes to move segments to a bucket", remoteStorage)
 	}

@@ -19,10 +19,13 @@ const (
 	TimestampAfter      = "message.timestamp.after.max.ms"
 	TimestampBefore     = "message.timestamp.before.max.ms"
 	TimestampDifference = "message.timestamp.difference.max.ms"
+	TimestampType       = "message.timestamp.type"
 
 	remoteStorage = "remote.storage.enable"
-	timestampType = "message.timestamp.type"
 )
+
+// LogAppendTime is the value of TimestampType with which the broker assigns the times of records.
+const LogAppendTime = "LogAppendTime"
 
 // DefaultMaxMessageBytes is the default of max.message.bytes.
 const DefaultMaxMessageBytes = 1<<20 + 12
@@ -64,7 +67,7 @@ var Table = []Config{
 	int64Config(TimestampAfter, unlimited, 0, "log.message.timestamp.after.max.ms"),
 	int64Config(TimestampBefore, unlimited, 0, "log.message.timestamp.before.max.ms"),
 	int64Config(TimestampDifference, unlimited, 0, "log.message.timestamp.difference.max.ms"),
-	{timestampType, String, "CreateTime", "log.message.timestamp.type", oneOf("CreateTime", "LogAppendTime")},
+	{TimestampType, String, "CreateTime", "log.message.timestamp.type", oneOf("CreateTime", LogAppendTime)},
 	{MinDirtyRatio, Double, "0.5", "log.cleaner.min.cleanable.ratio", parseRatio},
 	int64Config(MinCompactionLag, 0, 0, "log.cleaner.min.compaction.lag.ms"),
 	int32Config(MinInSyncReplicas, 1, 1, "min.insync.replicas"),

@@ -78,12 +78,25 @@ func (c CompactionConfig) Override(s Settings, stored kafkaconfig.Values) (strin
 	return c.derive(s), text != c.SettingFor(stored) && (s.Compact || text != row.Default)
 }
 
+// CheckPolicyChange rejects the changes that have led from before to s if they store a cleanup.policy of compact that has no effect. They
+// may do so if they also name the setting compact, as the copy of a topic that awaits its compaction does.
+func (s Settings) CheckPolicyChange(before Settings, changes map[string]string) error {
+	_, stored := s.KafkaConfigs.lookup(kafkaconfig.CleanupPolicy)
+	if _, named := changes["compact"]; named || !stored || !s.AwaitsCompaction() || before.AwaitsCompaction() {
+		return nil
+	}
+	return status.New(status.InvalidArgument, "cleanup.policy=compact in kafka-configs does not compact the topic: also set compact=true")
+}
+
 // Altered is like With for a user's changes to an existing topic. Turning compaction on also applies the stored configs that tune it.
 // Turning it off also resets compact-after and takes compact out of the cleanup.policy. A setting that changes names always gets that value.
 func (s Settings) Altered(changes map[string]string) (Settings, error) {
 	next, err := s.With(changes)
-	if _, named := changes["compact"]; err != nil || !named {
+	if err != nil {
 		return next, err
+	}
+	if _, named := changes["compact"]; !named {
+		return next, next.CheckPolicyChange(s, changes)
 	}
 	implied, stored := map[string]string{}, maps.Collect(next.KafkaConfigs.All())
 	switch {

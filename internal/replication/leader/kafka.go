@@ -75,7 +75,7 @@ func checkKafkaPiece(t *catalog.Topic, b []byte) (batch.Header, error) {
 	if batch.InKafkaForm(b) {
 		return batch.Check(b) // decompressing it again would cost as much as the rest of the append
 	}
-	return batch.Validate(b, batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), LargeHeaders: true, Thinned: true})
+	return batch.Validate(b, batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), LargeHeaders: true, Thinned: true, BrokerTime: true})
 }
 
 func kafkaMarkOf(h *batch.Header, b []byte) (batch.KafkaMark, bool) {
@@ -164,6 +164,9 @@ func tryKafkaPiece(r *Leader, a *Append, at ident.Timestamp) bool {
 		if ready, err := r.skipTo(offset, &p); !ready {
 			return err == nil || r.handleAppendError(a, err)
 		}
+	}
+	if a.kafka.mark.WantsTime {
+		batch.SetTime(a.Batch, at)
 	}
 	base, err := r.appendToLog(a.Batch, a.Records, at, p)
 	if err != nil {

@@ -65,6 +65,8 @@ type KafkaAppended struct {
 	// Offset is the offset of the first record. A retry gets the original offset. It is -1 if a failover has separated
 	// the pieces. Start is the first offset of the partition.
 	Offset, Start int64
+	// Millis is the time that the leader has given the records, or 0 if they have kept their own.
+	Millis int64
 	// Err is out_of_order for a wrong sequence number, producer_fenced for an old epoch, or any error of Log.Produce.
 	Err error
 }
@@ -116,11 +118,15 @@ func (t KafkaTarget) Append(b KafkaBatch, done func(KafkaAppended)) {
 		done(KafkaAppended{Offset: -1, Err: err})
 		return
 	}
+	timed := len(b.Pieces) > 0 && batch.HasBrokerTime(b.Pieces[0])
 	t.p.AppendConverted(b.Pieces, func(res AppendResult, err error) {
 		if err != nil {
 			res.KafkaOffset = -1
 		}
-		done(KafkaAppended{Offset: res.KafkaOffset, Start: t.p.Start(), Err: err})
+		if err != nil || !timed {
+			res.AppendTime = 0
+		}
+		done(KafkaAppended{Offset: res.KafkaOffset, Start: t.p.Start(), Millis: int64(res.AppendTime / 1000), Err: err})
 	})
 }
 
@@ -136,6 +142,7 @@ func (t KafkaTarget) mark(b *KafkaBatch) error {
 	for _, piece := range b.Pieces {
 		h, err := batch.ParseHeader(piece)
 		if err == nil {
+			mark.WantsTime = h.BrokerTime
 			err = new(mark.Producer()).Rewrite(piece)
 		}
 		if err != nil {

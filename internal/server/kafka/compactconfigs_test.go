@@ -69,8 +69,8 @@ func TestKafkaClientsNeverConvertEarlierCompactTopic(t *testing.T) {
 		b := startBroker(t)
 		c := b.dial()
 		for name, value := range map[string]string{"retention-age": "36500d", "kafka-configs": "cleanup.policy=compact,delete"} {
-			b.partitioned(name, 1)
-			check(t, b.setNatively(name, name, value))
+			_, err := b.admin.Admin().CreateTopic(t.Context(), name, api.LogTopic, map[string]string{"partitions": "1", "compact": "false", name: value})
+			check(t, err)
 			c.replaceConfigs(name, "cleanup.policy", "compact")
 			for _, change := range []string{"min.compaction.lag.ms=60000", "cleanup.policy+=delete", "cleanup.policy=compact"} {
 				c.alter(name, change)

@@ -3,6 +3,8 @@ package kafka
 import (
 	"strconv"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/kafkaconfig"
 	"github.com/quirelog/quire/internal/server/api"
@@ -17,6 +19,9 @@ func (k *call) storableForms() (kafkaForm, largeHeaders bool) {
 
 // settingsOf returns the settings that apply a change in this cluster.
 func (k *call) settingsOf(c *configChange, partitions uint32, replicas uint8) (map[string]string, error) {
+	if c.after.own.Get(kafkaconfig.TimestampType) == kafkaconfig.LogAppendTime && !k.session.Kafka().Supports(feature.LogAppendTime) {
+		return nil, newError(kerr.InvalidConfig, "%s must be CreateTime until all nodes are upgraded", kafkaconfig.TimestampType)
+	}
 	settings, err := c.settings(partitions, replicas, k.session.Kafka().Supports(feature.Compaction))
 	if err == nil && !k.session.Kafka().Supports(feature.KafkaConfigs) {
 		c.dropStoredConfigs(settings)

@@ -214,7 +214,7 @@ func TestNativeSettingOverridesStoredConfig(t *testing.T) {
 		c.alter("t", "flush.ms=6")
 		c.wantOwnConfigs("t", "cleanup.policy=compact,delete", "flush.ms=6", "max.message.bytes=2000", "retention.bytes=1000", "retention.ms=3600000", "segment.bytes=1048576")
 		b.wantRetention("t", time.Hour, 4001)
-		for _, invalid := range []string{"retension.ms=1", "flush.ms=soon", "preallocate=TRUE", "message.timestamp.type=LogAppendTime"} {
+		for _, invalid := range []string{"retension.ms=1", "flush.ms=soon", "preallocate=TRUE", "remote.storage.enable=true"} {
 			if err := b.setNatively("t", "kafka-configs", invalid); status.CodeOf(err) != status.InvalidArgument {
 				t.Errorf("%s: %v", invalid, err)
 			}

@@ -331,3 +331,7 @@ func TestNativeRetryKeepsItsPartitionsWhileNewBatchesMove(t *testing.T) {
 		}
 	})
 }
+
+func TestForwardedBatchesGetLogAppendTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { checkLogAppendTime(t, startCluster(t)...) })
+}

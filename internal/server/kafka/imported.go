@@ -7,7 +7,7 @@ import (
 
 // ImportedSettings returns the settings for a copy of a Kafka topic with the given configs, and separately those that give it the
 // source's retention. Until those are applied, the copy loses records only to compaction, and only with canCompact.
-// Values get the highest limit, because Kafka's
+// Such a copy also has the type of timestamps. Values get the highest limit, because Kafka's
 // max.message.bytes applies to compressed batches, and so does not limit a value.
 func ImportedSettings(configs map[string]*string, partitions int, canCompact bool) (initial, retention map[string]string, err error) {
 	change := newTopicConfigs()
@@ -30,6 +30,9 @@ func ImportedSettings(configs map[string]*string, partitions int, canCompact boo
 	initial = map[string]string{}
 	for _, name := range copied {
 		initial[name] = all[name]
+	}
+	if kind := configs[kafkaconfig.TimestampType]; canCompact && orEmpty(kind) == kafkaconfig.LogAppendTime {
+		initial[storedSetting] = kafkaconfig.TimestampType + "=" + *kind
 	}
 	if !deletes(change.after.own) {
 		initial["retention-age"] = all["retention-age"]

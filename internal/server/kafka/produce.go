@@ -266,6 +266,7 @@ func (p *production) finish() *kmsg.ProduceResponse {
 			out := &partitions[j]
 			out.Default()
 			out.Partition, out.BaseOffset, out.LogStartOffset = part.index, part.Offset, part.Start
+			out.LogAppendTime = cmp.Or(part.Millis, -1)
 			if part.Err != nil {
 				out.BaseOffset, out.LogStartOffset = -1, -1
 				out.ErrorCode, out.ErrorMessage = k.describeError(part.Err)

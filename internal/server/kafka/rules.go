@@ -39,6 +39,8 @@ func rulesOf(s *api.Settings, nowMillis int64) topicRules {
 			r.records.RequireKeys = s.Compact || hasPolicy(value, "compact")
 		case kafkaconfig.CompressionType:
 			r.records.Codec, r.records.Recompress = topicCodecs[value]
+		case kafkaconfig.TimestampType:
+			r.records.BrokerTime = value == kafkaconfig.LogAppendTime
 		case kafkaconfig.TimestampBefore:
 			before = storedNumber(value)
 		case kafkaconfig.TimestampAfter:

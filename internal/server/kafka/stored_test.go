@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/quirelog/quire/client"
@@ -244,6 +245,7 @@ func TestKafkaFormAwaitsUpgradeAndRetriesSpanIt(t *testing.T) {
 		const n = batch.MaxRecords + 1 // two pieces
 		first, second := compressed(t, kafkarecords.LZ4, 0, n), compressed(t, kafkarecords.LZ4, n, n+100)
 		before, after := rawConn{t, nc}, b.dial()
+		wantCode(t, "LogAppendTime", before.create(creation("timed", 1, "message.timestamp.type=LogAppendTime")).ErrorCode, kerr.InvalidConfig)
 		before.mustProduce(first)
 		after.mustProduce(first)
 		after.mustProduce(second)

@@ -74,7 +74,7 @@ func TestInvalidTopicIsNotCreated(t *testing.T) {
 				creation("t", 1, "retension.ms=1"):    kerr.InvalidConfig,
 				creation("t", 1, "retention.ms=soon"): kerr.InvalidConfig,
 
-				creation("t", 1, "message.timestamp.type=LogAppendTime"): kerr.InvalidConfig,
+				creation("t", 1, "remote.storage.enable=true"): kerr.InvalidConfig,
 			} {
 				req.ValidateOnly = validateOnly
 				wantCode(t, fmt.Sprintf("%+v", req), c.create(req).ErrorCode, want)
