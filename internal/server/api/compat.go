@@ -10,6 +10,9 @@ import (
 // Supports reports whether all nodes of the cluster have a feature of the Kafka port.
 func (k Kafka) Supports(f feature.Feature) bool { return k.s.backend.State.Level().Has(f) }
 
+// SupportsSCRAM reports whether all nodes accept SCRAM, and keep the verifiers of an identity that they change.
+func (s *Service) SupportsSCRAM() bool { return s.cfg.Backend.State.Level().Has(feature.SCRAM) }
+
 // nameDelayForOlderNodes turns the default delay of a nack into a named one if the queue's coordinator might ignore it.
 func (q Queues) nameDelayForOlderNodes(req *quirev1.SettleRequest) {
 	if req.Verdict == quirev1.SettleRequest_VERDICT_NACK && req.DefaultDelayMs > 0 && !q.s.backend.State.Level().Has(feature.RetryDelays) {

@@ -65,18 +65,18 @@ func (g *Guard) Bootstrap(ctx context.Context, first func(login, pin string) err
 			return catalog.Access{}, nil
 		}
 		i := acl.Identity{Roles: []string{acl.RoleAdmin}}
-		token := g.newToken(&i, 0)
+		token := g.newToken(acl.RoleAdmin, &i, 0)
 		return catalog.Access{Name: identityPrefix + acl.RoleAdmin, Value: i.Encode()}, first(acl.Credential(acl.RoleAdmin, token), b.authority.Pin())
 	})
 	return made && err == nil, err
 }
 
-// newToken adds a token to i and returns it. The token expires after life, or never if life is 0.
-func (g *Guard) newToken(i *acl.Identity, life time.Duration) string {
+// newToken adds a token to the identity i of the given name, and returns it. The token expires after life, or never if life is 0.
+func (g *Guard) newToken(name string, i *acl.Identity, life time.Duration) string {
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never returns an error
 	token := acl.NewToken(random)
-	t := acl.Token{Hash: acl.HashOf(token), Created: g.clock()}
+	t := g.storedToken(name, token)
 	if life > 0 {
 		t.Expires = t.Created.Add(life)
 	}
@@ -239,7 +239,7 @@ func (g *Guard) create(ctx context.Context, who *acl.Principal, q *quirev1.Acces
 			return catalog.Access{}, err
 		}
 		if next.External = next.External || q.External; !q.Role && !q.External {
-			answer.Login = acl.Credential(q.Name, g.newToken(&next, time.Duration(min(q.ExpiresS, maxTokenLifetimeSeconds))*time.Second))
+			answer.Login = acl.Credential(q.Name, g.newToken(q.Name, &next, time.Duration(min(q.ExpiresS, maxTokenLifetimeSeconds))*time.Second))
 		}
 		answer.Pin = b.authority.Pin()
 		if err := cmp.Or(b.checkRoleName(q), b.assignTenant(&next, q), b.checkKeepsAdmin(name, &next)); err != nil {

@@ -77,8 +77,8 @@ type Guard struct {
 
 	mu       sync.Mutex
 	sessions map[*Session]struct{}
-	// used queues the sessions whose token needs its last-used time updated.
-	used chan *Session
+	// used queues the logins whose token needs its last-used time or its verifier stored.
+	used chan tokenUse
 
 	// hits counts the requests that a quota has delayed or rejected.
 	hits *prometheus.CounterVec
@@ -108,7 +108,7 @@ type Config struct {
 func New(cfg Config) *Guard {
 	g := &Guard{
 		catalog: cfg.Catalog, tenants: cfg.Tenants, clock: cfg.Clock, log: cfg.Log, certs: cfg.Certificates, authRequired: cfg.AuthRequired, audit: cfg.Audit, provider: cfg.Provider, sessions: map[*Session]struct{}{},
-		used: make(chan *Session, 100), hits: newHits(), loginLog: newLoginLog(cfg.Log),
+		used: make(chan tokenUse, 100), hits: newHits(), loginLog: newLoginLog(cfg.Log),
 	}
 	g.acl.Store(&aclSnapshot{})
 	changed := g.reload()
@@ -212,7 +212,12 @@ func (g *Guard) Login(claim tlsconf.Credentials) (*Session, error) {
 // s.name is set if the credentials contained a name.
 func (g *Guard) login(s *Session, claim tlsconf.Credentials) error {
 	var ends time.Time // expiry of a read token, a cookie or a provider's token
+	var secret string  // the identity's token, if the client has presented it
 	switch {
+	case claim.Proof != nil:
+		if err := s.useProof(claim.Proof); err != nil {
+			return err
+		}
 	case claim.ReadToken != "":
 		var err error
 		if ends, err = s.useReadToken(claim.ReadToken); err != nil {
@@ -237,7 +242,7 @@ func (g *Guard) login(s *Session, claim tlsconf.Credentials) error {
 			return err
 		}
 		hash := acl.HashOf(token)
-		s.name, s.token = name, &hash
+		s.name, s.token, secret = name, &hash, token
 	}
 	// Load the snapshot of identities under the lock. If they change concurrently, either this login sees the
 	// change, or reload sees this session and can end it.
@@ -263,11 +268,8 @@ func (g *Guard) login(s *Session, claim tlsconf.Credentials) error {
 		s.Over, s.end = context.WithTimeout(context.Background(), s.expires.Sub(now))
 	}
 	g.sessions[s] = struct{}{}
-	if s.token != nil && acl.shouldRecordUse(s.name, *s.token, now) {
-		select {
-		case g.used <- s:
-		default: // queue is full; the next login tries again
-		}
+	if s.token != nil {
+		g.queueTokenUse(tokenUse{s.name, *s.token, secret}, now)
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ func (g *Guard) addInitialLogin(ctx context.Context, role, login string) (valid 
 					"identity %s already exists but lacks the role %s: put another identity's name in the file that %[2]s-token-file names", name, role)
 			}
 		}
-		next.Tokens = append(slices.Clone(next.Tokens), acl.Token{Hash: hash, Created: g.clock()})
+		next.Tokens = append(slices.Clone(next.Tokens), g.storedToken(name, token))
 		valid = true
 		return encodeEntry(identityPrefix+name, &next)
 	})

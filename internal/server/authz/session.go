@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/auth/oidc"
 	"github.com/quirelog/quire/internal/auth/quota"
 	"github.com/quirelog/quire/internal/auth/readtoken"
 	"github.com/quirelog/quire/internal/broker/node"
@@ -60,6 +61,19 @@ func (s *Session) Principal() *acl.Principal { return s.principal }
 
 // Meter returns the quota accounts that the client's requests are charged to.
 func (s *Session) Meter() quota.Meter { return s.meter }
+
+// RenewWithin returns the time until the client's credentials expire, or 0 if they never do. It leaves out the tolerance for an
+// identity provider's clock, so that a client can renew its login before the session ends.
+func (s *Session) RenewWithin() time.Duration {
+	if s.expires.IsZero() {
+		return 0
+	}
+	left := s.expires.Sub(s.guard.clock())
+	if s.token == nil && left > oidc.MaxClockSkew {
+		left -= oidc.MaxClockSkew
+	}
+	return max(left, time.Millisecond)
+}
 
 // Close ends the session. It is idempotent.
 func (s *Session) Close() {

@@ -79,7 +79,7 @@ func checkKafkaLogins(t *testing.T, admin *user, certificate *tls.Certificate) {
 		"no TLS":         {admin.kafka(), kerr.SaslAuthenticationFailed},
 		"no login":       {admin.kafka(secure), kerr.SaslAuthenticationFailed},
 		"a wrong token":  {admin.kafka(secure, kgo.SASL(plain.Auth{User: "admin", Pass: "wrong"}.AsMechanism())), kerr.SaslAuthenticationFailed},
-		"SCRAM":          {admin.kafka(secure, kgo.SASL(scram.Auth{User: "admin", Pass: "any"}.AsSha256Mechanism())), kerr.UnsupportedSaslMechanism},
+		"SCRAM":          {admin.kafka(secure, kgo.SASL(scram.Auth{User: "admin", Pass: strings.TrimPrefix(admin.login, "admin.")}.AsSha256Mechanism())), nil},
 		"a token":        {admin.loggedInKafka(), nil},
 		"a bare token":   {admin.loggedInKafka(kgo.MaxVersions(oldHandshake())), nil},
 		"NAME.TOKEN":     {admin.kafka(secure, kgo.SASL(plain.Auth{User: "admin", Pass: admin.login}.AsMechanism())), nil},

@@ -54,6 +54,14 @@ func startBroker(t *testing.T, configure ...func(*node.Config, *kafka.Config)) *
 	cfg.Service = api.New(api.Config{Backend: api.NodeBackend(n)})
 	b.admin, err = cfg.Service.Login(tlsconf.Credentials{})
 	check(t, err)
+	b.serve(cfg)
+	return b
+}
+
+// serve starts the Kafka server.
+func (b *testBroker) serve(cfg kafka.Config) {
+	t := b.t
+	var err error
 	b.server, err = kafka.New(cfg)
 	check(t, err)
 	ln := b.network.Listen(address)
@@ -64,7 +72,6 @@ func startBroker(t *testing.T, configure ...func(*node.Config, *kafka.Config)) *
 			t.Errorf("%d bytes are still reserved after the shutdown", n)
 		}
 	})
-	return b
 }
 
 // client returns a franz-go client with default settings, apart from opts.

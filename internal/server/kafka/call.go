@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/quirelog/quire/internal/format/wire"
@@ -93,6 +94,7 @@ func (k *call) encode(resp kmsg.Response) {
 	out := &k.response
 	out.Buf = append(*k.frame, 0, 0, 0, 0)
 	if k.row == nil { // a bare SASL token has no header
+		out.Buf = kbin.AppendBytes(out.Buf[:0], resp.(*kmsg.SASLAuthenticateResponse).SASLAuthBytes)
 		return
 	}
 	out.Buf = binary.BigEndian.AppendUint32(out.Buf, uint32(k.correlationID))

@@ -3,11 +3,9 @@ package kafka
 import (
 	"context"
 	"crypto/tls"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/api"
@@ -19,18 +17,6 @@ const (
 	loginTimeout = 10 * time.Second
 	// permissionGrace is how long requests in flight may continue after the client's permissions change.
 	permissionGrace = 500 * time.Millisecond
-
-	plainMechanism = "PLAIN"
-)
-
-// saslStep is the message that a SASL exchange expects next.
-type saslStep uint8
-
-const (
-	expectHandshake saslStep = iota
-	expectAuthenticate
-	// expectBareToken follows version 0 of the handshake. The token is a frame without a header.
-	expectBareToken
 )
 
 // login is the authentication state of a connection.
@@ -39,7 +25,7 @@ type login struct {
 	// session is nil until the client has logged in.
 	session *api.Session
 	fetcher fetcher
-	step    saslStep
+	sasl    saslState
 	// certificateErr is the reason why the client's certificate did not log it in.
 	certificateErr error
 	timeout        *time.Timer
@@ -55,20 +41,29 @@ func startLogin(c *conn) *login {
 		names = tlsconf.Names(&state)
 	}
 	if len(names) > 0 || !c.srv.cfg.Service.RequiresLogin() {
-		l.certificateErr = l.identify(tlsconf.Credentials{Names: names}) // the client can still use SASL
+		l.certificateErr = l.identify(tlsconf.Credentials{Names: names}, "") // the client can still use SASL
 	}
 	return l
 }
 
-func (l *login) identify(claim tlsconf.Credentials) error {
+// identify replaces the session. authorizeAs, if not empty, is the identity that the client expects. After a failure there is no session.
+func (l *login) identify(claim tlsconf.Credentials, authorizeAs string) error {
 	c := l.conn
+	if l.session != nil { // first, so that a renewal does not count twice in the quota of connections
+		l.close()
+		l.timeout.Reset(loginTimeout)
+	}
 	claim.From = c.nc.RemoteAddr().String()
 	session, err := c.client.Login(claim)
 	if err != nil {
 		return err
 	}
+	if name := session.Name(); name != "" && (authorizeAs != "" && name != authorizeAs || l.sasl.completed && name != l.sasl.user) {
+		session.Close()
+		return status.New(status.Unauthorized, "the credentials belong to %s, but the connection is for another identity", name)
+	}
 	tlsconf.MarkAuthenticated(c.nc)
-	l.close()
+	l.timeout.Stop()
 	l.session, l.fetcher = session, fetcher{api: session.Kafka().NewFetcher()}
 	l.stopWatching = context.AfterFunc(session.Over(), func() { // the client reconnects and gets its new permissions
 		c.drain()
@@ -86,10 +81,9 @@ func (l *login) close() {
 	if l.timeout.Stop(); l.session != nil {
 		l.stopWatching()
 		l.session.Close()
+		l.session = nil
 	}
 }
-
-func (l *login) expectsBareToken() bool { return l.step == expectBareToken }
 
 // admit returns an error if the client may not send the request yet.
 func (l *login) admit(k *call) error {
@@ -102,7 +96,7 @@ func (l *login) admit(k *call) error {
 	case l.certificateErr != nil:
 		return loginError(l.certificateErr)
 	}
-	return newError(kerr.SaslAuthenticationFailed, "this port requires a login: use SASL/PLAIN or a client certificate")
+	return newError(kerr.SaslAuthenticationFailed, "this port requires a login: use SASL or a client certificate")
 }
 
 // isPostponed reports whether a login failed for another reason than its credentials. Clients give up after an
@@ -116,70 +110,4 @@ func loginError(err error) error {
 		return status.New(status.Unavailable, "%w", err)
 	}
 	return newError(kerr.SaslAuthenticationFailed, "%v", err)
-}
-
-// authenticate checks a message of the PLAIN mechanism (RFC 4616). The user is an identity and the password its token.
-// With the user "default", the password is a whole login, such as the token of an identity provider.
-func (l *login) authenticate(message []byte) error {
-	l.step = expectHandshake
-	parts := strings.SplitN(string(message), "\x00", 4)
-	if len(parts) != 3 || parts[0] != "" && parts[0] != parts[1] {
-		return status.New(status.Unauthorized, "a SASL/PLAIN message must have a user and a password, and no other authorization identity")
-	}
-	user, password := parts[1], parts[2]
-	if user == "default" {
-		return l.identify(tlsconf.Credentials{Login: password})
-	}
-	// The password may repeat the name, because that is how `quire access create` prints it.
-	err := l.identify(tlsconf.Credentials{Login: user + "." + strings.TrimPrefix(password, user+".")})
-	if status.CodeOf(err) == status.LoginNeeded {
-		return status.New(status.LoginNeeded, "%w; with SASL, the user is the identity's name and the password its token", err)
-	}
-	return err
-}
-
-func saslHandshake(k *call, req *kmsg.SASLHandshakeRequest, resp *kmsg.SASLHandshakeResponse) error {
-	resp.SupportedMechanisms = []string{plainMechanism}
-	switch {
-	case req.Mechanism != plainMechanism:
-		resp.ErrorCode, k.last = k.errorCode(kerr.UnsupportedSaslMechanism), true
-	case req.Version == 0:
-		k.conn.login.step = expectBareToken
-	default:
-		k.conn.login.step = expectAuthenticate
-	}
-	return nil
-}
-
-func saslAuthenticate(k *call, req *kmsg.SASLAuthenticateRequest, _ *kmsg.SASLAuthenticateResponse) error {
-	if k.conn.login.step != expectAuthenticate {
-		k.last = true
-		return newError(kerr.IllegalSaslState, "SaslAuthenticate must follow SaslHandshake")
-	}
-	err := k.conn.login.authenticate(req.SASLAuthBytes)
-	if err == nil {
-		return nil
-	}
-	if k.last = true; isPostponed(err) {
-		k.srv.warn("cannot log a kafka client in now", "client", k.clientAddress(), "error", err)
-		_ = k.conn.nc.Close() // before the response, so that the client reconnects
-	}
-	return loginError(err)
-}
-
-// readBareToken reads the token that follows version 0 of the handshake. Success is an empty frame, and failure a closed
-// connection.
-func readBareToken(k *call, in *frameReader) error {
-	if in.left > maxLoginFrameBytes {
-		return frameSizeError(in.left, maxLoginFrameBytes)
-	}
-	token := in.rest()
-	if in.err != nil {
-		return in.err
-	}
-	if err := k.conn.login.authenticate(token); err != nil {
-		return protocolError(err.Error())
-	}
-	k.run = func() kmsg.Response { return new(kmsg.SASLAuthenticateResponse) }
-	return nil
 }
