@@ -38,8 +38,8 @@ func TestUnsupportedRequestGetsErrorAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startBroker(t).dial()
 		wantCode(t, "EndTxn", roundTrip[*kmsg.EndTxnResponse](c, &kmsg.EndTxnRequest{Version: 3}).ErrorCode, kerr.UnsupportedVersion)
-		acls := roundTrip[*kmsg.CreateACLsResponse](c, &kmsg.CreateACLsRequest{Creations: make([]kmsg.CreateACLsRequestCreation, 2)})
-		wantCode(t, "CreateACLs", acls.Results[1].ErrorCode, kerr.UnsupportedVersion)
+		features := roundTrip[*kmsg.UpdateFeaturesResponse](c, &kmsg.UpdateFeaturesRequest{FeatureUpdates: make([]kmsg.UpdateFeaturesRequestFeatureUpdate, 2)})
+		wantCode(t, "UpdateFeatures", features.Results[1].ErrorCode, kerr.UnsupportedVersion)
 		fetched := roundTrip[*kmsg.FetchResponse](c, &kmsg.FetchRequest{Version: 2, Topics: []kmsg.FetchRequestTopic{
 			{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: 5}}},
 		}})
@@ -47,7 +47,7 @@ func TestUnsupportedRequestGetsErrorAtOnce(t *testing.T) {
 			t.Errorf("the response names another partition: %+v", topic)
 		}
 		wantCode(t, "Fetch 2", fetched.Topics[0].Partitions[0].ErrorCode, kerr.UnsupportedVersion)
-		c.send(&kmsg.CreateACLsRequest{}) // its response has no place for an error
+		c.send(&kmsg.FetchRequest{Version: 2}) // its response has no place for an error
 		if d := c.awaitClose(); d > time.Second {
 			t.Errorf("closed after %s", d)
 		}

@@ -79,6 +79,9 @@ func (k *call) cluster(withOperations bool) kmsg.DescribeClusterResponse {
 	out.ClusterID, out.ControllerID = cmp.Or(brokers.Cluster, "quire"), brokers.Self
 	if withOperations {
 		out.ClusterAuthorizedOperations = describeOperations | 1<<kmsg.ACLOperationIdempotentWrite
+		if k.session.Kafka().Administers() {
+			out.ClusterAuthorizedOperations |= adminOperations
+		}
 	}
 	for _, n := range brokers.Nodes {
 		b := kmsg.DescribeClusterResponseBroker{NodeID: n.ID, Rack: orNull(n.Zone)}
@@ -90,6 +93,9 @@ func (k *call) cluster(withOperations bool) kmsg.DescribeClusterResponse {
 
 // describeOperations is the set of ACL operations that any permission implies.
 const describeOperations = 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDescribeConfigs
+
+// adminOperations is the set of the remaining ACL operations on a cluster.
+const adminOperations = 1<<kmsg.ACLOperationCreate | 1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationAlterConfigs | 1<<kmsg.ACLOperationClusterAction
 
 // topicOperations returns the client's permissions on a topic as a set of ACL operations.
 func topicOperations(k *call, topic string) (set int32) {
@@ -109,7 +115,8 @@ func topicOperations(k *call, topic string) (set int32) {
 // requestedTopics returns the topics of a request, each once. It adds those that it cannot return to the response, with their errors.
 func requestedTopics(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) (topics []api.KafkaTopic, err error) {
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
-		return k.session.Kafka().Topics(k.ctx)
+		topics, err = k.session.Kafka().Topics(k.ctx)
+		return slices.DeleteFunc(topics, func(t api.KafkaTopic) bool { return checkStateTopic(k, t.Name) != nil }), err
 	}
 	mayCreate := k.srv.cfg.AutoCreatePartitions > 0 && (req.Version < 4 || req.AllowAutoTopicCreation)
 	seen, creations := map[string]bool{}, 0
@@ -132,6 +139,7 @@ func requestedTopics(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResp
 		}
 		seen[name] = true
 		t, err := k.session.Kafka().Topic(name)
+		err = cmp.Or(checkStateTopic(k, name), err)
 		if status.CodeOf(err) == status.TopicNotFound && strings.Contains(name, "/") {
 			err = kerr.InvalidTopicException // no Kafka client can create it, so a producer must not wait for it
 		}

@@ -64,6 +64,7 @@ func newRequestTable() requestTable {
 		{key: kmsg.SASLHandshake, maxVersion: 1, handle: bind(saslHandshake), beforeLogin: true},
 		{key: kmsg.SASLAuthenticate, maxVersion: 2, handle: bind(saslAuthenticate), beforeLogin: true},
 	}
+	rows = slices.Concat(rows, accessRequests(), placementRequests())
 	table := requestTable{}
 	for _, row := range append(rows, groupRequests()...) {
 		row.shape = parseShape(shapes[row.key])
@@ -82,6 +83,22 @@ func (t requestTable) lookup(key kmsg.Key) *request {
 
 // shapes has the shape of each request that is decoded by kmsg, up to the newest version that is served.
 var shapes = map[kmsg.Key]string{
+	kmsg.DescribeACLs:                 "1 s 1@1 s s 2",
+	kmsg.CreateACLs:                   "[1 s 1@1 s s 2]",
+	kmsg.DeleteACLs:                   "[1 s 1@1 s s 2]",
+	kmsg.DescribeClientQuotas:         "[s 1 s] 1",
+	kmsg.AlterClientQuotas:            "[[s s] [s 9]] 1",
+	kmsg.DescribeUserSCRAMCredentials: "[s]",
+	kmsg.AlterUserSCRAMCredentials:    "[s 1] [s 5 b b]",
+	kmsg.CreateDelegationToken:        "[s s] 8",
+	kmsg.RenewDelegationToken:         "b 8",
+	kmsg.ExpireDelegationToken:        "b 8",
+	kmsg.DescribeDelegationToken:      "[s s]",
+	kmsg.ElectLeaders:                 "1@1 [s (4)] 4",
+	kmsg.AlterPartitionAssignments:    "4 [s [4 (4)]]",
+	kmsg.ListPartitionReassignments:   "4 [s (4)]",
+	kmsg.AlterReplicaLogDirs:          "[s [s (4)]]",
+
 	kmsg.Fetch:                   "12 4@3 1@4 8@7 [s@0-12 16@13 [4 4@9 8 4@12 8@5 4]] [s@0-12 16@13 (4)]@7 s@11",
 	kmsg.ListOffsets:             "4 1@2 [s [4 4@4 8 4@0-0]]",
 	kmsg.OffsetForLeaderEpoch:    "4@3 [s [4 4@2 4]]",

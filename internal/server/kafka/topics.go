@@ -66,6 +66,8 @@ func creationSettings(k *call, req *kmsg.CreateTopicsRequestTopic) (map[string]s
 	switch {
 	case strings.Contains(req.Topic, "/"): // Quire's other rules for names are Kafka's
 		return nil, newError(kerr.InvalidTopicException, "topic name %q must not contain a slash: use only a-z A-Z 0-9 . _ -", req.Topic)
+	case stateTopics[req.Topic] != nil:
+		return nil, stateTopics[req.Topic]
 	case req.Topic == metadataTopic:
 		return nil, newError(kerr.InvalidRequest, "Kafka reserves the topic name %s", metadataTopic)
 	case partitions < 1 || partitions > api.MaxPartitions:
