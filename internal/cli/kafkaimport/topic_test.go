@@ -67,20 +67,23 @@ func TestCopyKeepsCodecAndLargeHeaders(t *testing.T) {
 
 func TestCopyKeepsLogAppendTimes(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.send(&kgo.Record{Topic: "orders"})
-		_, err := w.producer.Request(w.Context(), &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "orders",
-			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "message.timestamp.type", Value: new("LogAppendTime")}},
-		}}})
+		// The fake does not assign times, so the source is a topic of Quire.
+		_, err := w.quire.Admin().CreateTopic(w.Context(), "orders", client.TopicConfig{Settings: map[string]string{"partitions": "1"}})
 		w.check(err)
-		for range 2 {
-			w.send(&kgo.Record{Topic: "orders"})
+		w.source, err = kafkaimport.OpenSource(w.endpoint(kafkaAddress))
+		w.check(err)
+		defer w.source.Close()
+		producer := w.kafka(kafkaAddress)
+		for range 3 {
+			w.check(producer.ProduceSync(w.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+			_, err = w.quire.Admin().AlterTopic(w.Context(), "orders", map[string]string{"kafka-configs": "message.timestamp.type=LogAppendTime"})
+			w.check(err)
 			time.Sleep(time.Second)
 		}
-		w.run(config{})
-		w.check(w.kafka(kafkaAddress).ProduceSync(w.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
-		got := w.poll(w.kafka(kafkaAddress, kgo.ConsumeTopics("orders")), 4)
-		for i, want := range w.poll(w.kafka(sourceAddress, kgo.ConsumeTopics("orders")), 3) {
+		w.run(config{Into: "copy"})
+		w.check(producer.ProduceSync(w.Context(), &kgo.Record{Topic: "copy"}).FirstErr())
+		got := w.poll(w.kafka(kafkaAddress, kgo.ConsumeTopics("copy")), 4)
+		for i, want := range w.poll(w.kafka(kafkaAddress, kgo.ConsumeTopics("orders")), 3) {
 			if !got[i].Timestamp.Equal(want.Timestamp) || got[i].Attrs.TimestampType() != int8(min(i, 1)) {
 				w.Errorf("record %d has %v of type %d, want %v of type %d", i, got[i].Timestamp, got[i].Attrs.TimestampType(), want.Timestamp, want.Attrs.TimestampType())
 			}
