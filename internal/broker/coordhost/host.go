@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -64,6 +65,20 @@ func (h *Host) Level() feature.Level { return h.cfg.Members.Level() }
 // PinKafkaConsumers locks the nodes that lack feature.KafkaConsumers out of the cluster for good.
 func (h *Host) PinKafkaConsumers(ctx context.Context) error {
 	return h.cfg.Topics.PinKafkaConsumers(ctx)
+}
+
+// Enable pins a feature; see topics.Manager.Enable.
+func (h *Host) Enable(ctx context.Context, f feature.Feature, what string) error {
+	return h.cfg.Topics.Enable(ctx, f, what)
+}
+
+// Timeline returns the number that changes with each restore that may have lost writes.
+func (h *Host) Timeline() uint64 { return h.cfg.Control.Timeline() }
+
+// TopicNamed returns the local catalog's entry of a topic, or nil. It does not block.
+func (h *Host) TopicNamed(name catalog.Name) (info *catalog.Topic) {
+	h.cfg.Control.View(func(c *catalog.Catalog) { info, _ = c.Lookup(name) })
+	return info
 }
 
 // SyncCatalog blocks until the local catalog includes all changes committed before the call.

@@ -84,6 +84,8 @@ type Config struct {
 	Quotas Quotas
 	// OnLimit, if not nil, is called with the name of a limit of Kafka groups whenever a request is rejected at it.
 	OnLimit func(name string)
+	// ResolveKafkaTxn, if not nil, is called for the transactions that stay open in a Kafka group.
+	ResolveKafkaTxn kafkagroups.Resolver
 }
 
 func (cfg Config) withDefaults() Config {
@@ -168,7 +170,7 @@ func New(b Broker, cfg Config) *Coordinator {
 		c.sessions.Register(kind, s)
 	}
 	c.kafka = kafkagroups.NewService(c.env, b, c.dir, c.sessions, c.backlog, kafkagroups.Config{
-		MaintenanceEvery: cfg.MaintenanceEvery, MemoryBytes: cfg.KafkaGroupBytes, OnLimit: cfg.OnLimit,
+		MaintenanceEvery: cfg.MaintenanceEvery, MemoryBytes: cfg.KafkaGroupBytes, OnLimit: cfg.OnLimit, Resolve: cfg.ResolveKafkaTxn,
 	})
 	c.sessions.Register(directory.KafkaGroup, c.kafka)
 	c.sweeper = sweeper{

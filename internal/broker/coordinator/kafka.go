@@ -5,8 +5,11 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/kafkagroups"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
+	"github.com/quirelog/quire/status"
 )
 
 // kafkaSweeps is the number of Config.SweepEvery intervals between two sweeps of the Kafka groups, which read every state.
@@ -17,12 +20,30 @@ func (c *Coordinator) KafkaGroup(ctx context.Context, m *peerpb.KafkaGroupReques
 	if rejection := kafkagroups.Precheck(m); rejection != nil {
 		return rejection, nil
 	}
+	if err := c.kafka.RequireFeature(ctx, m); err != nil {
+		return nil, err
+	}
 	answer, err := c.Handle(ctx, coord.TypeKafkaGroup, m)
 	res, _ := answer.(*peerpb.KafkaGroupResponse)
 	if c.kafka.NoteOutcome(res, err); err != nil {
 		return nil, err
 	}
 	return res, nil
+}
+
+// StepKafkaGroup durably applies a begin or a marker to a group of the transaction's tenant. A begin creates the group, and can fail
+// at a limit. A marker for a missing group succeeds.
+func (c *Coordinator) StepKafkaGroup(ctx context.Context, group string, t kafkatxn.Txn, s kafkatxn.Step) error {
+	res, err := c.KafkaGroup(ctx, &peerpb.KafkaGroupRequest{
+		Tenant: t.Tenant, Group: group, Op: peerpb.KafkaGroupRequest_OP_TXN_STEP, Txn: rpc.KafkaTxnMessage(t), Step: uint32(s),
+	})
+	switch {
+	case s != kafkatxn.Begin && status.CodeOf(err) == status.ReaderNotFound:
+		return nil
+	case res.GetCode() != 0:
+		return status.New(status.LimitReached, "Kafka group %q is full: %s", group, res.Reason)
+	}
+	return err
 }
 
 // DescribeKafkaGroup returns a Kafka group's progress in one topic. It fails with the error of authorize, which receives the

@@ -79,16 +79,20 @@ func (g KafkaGroup) admitOffsets(p Permission, t *KafkaCommitted, member bool) *
 	return valid
 }
 
+func (g KafkaGroup) admitCommit(c KafkaCaller, topics []KafkaCommitted) (list []*peerpb.KafkaOffsets) {
+	for i := range topics {
+		if valid := g.admitOffsets(MayShare, &topics[i], c.Member != ""); valid != nil {
+			list = append(list, valid)
+		}
+	}
+	return list
+}
+
 // Commit durably stores the valid offsets, all or none of them. It needs share on their topics. Resets are audited.
 func (g KafkaGroup) Commit(ctx context.Context, c KafkaCaller, stamp KafkaStamp, topics []KafkaCommitted) error {
 	m := g.request(peerpb.KafkaGroupRequest_OP_COMMIT, c)
 	m.Connected, m.Sequence = int64(stamp.Connected), stamp.Sequence
-	for i := range topics {
-		if valid := g.admitOffsets(MayShare, &topics[i], c.Member != ""); valid != nil {
-			m.Topics = append(m.Topics, valid)
-		}
-	}
-	if len(m.Topics) == 0 {
+	if m.Topics = g.admitCommit(c, topics); len(m.Topics) == 0 {
 		return nil
 	}
 	if (kafkagroup.Caller{Generation: c.Generation}).IsStandalone() {
@@ -136,9 +140,23 @@ func (g KafkaGroup) DeleteOffsets(ctx context.Context, topics []KafkaCommitted) 
 	return err
 }
 
+// KafkaOffsetReader is the sender of a request for a group's offsets. The zero value is an observer.
+type KafkaOffsetReader struct {
+	// KafkaCaller is checked if it names a member of the consumer protocol.
+	KafkaCaller
+	// Stable rejects the partitions in which an open transaction has offsets.
+	Stable bool
+}
+
+// ReadBy returns the group as Offsets and AllOffsets show it to r.
+func (g KafkaGroup) ReadBy(r KafkaOffsetReader) KafkaGroup {
+	g.reader = r
+	return g
+}
+
 // Offsets fills in the committed offsets of the given partitions, with -1 for none. It needs read on their topics.
 func (g KafkaGroup) Offsets(ctx context.Context, topics []KafkaCommitted) error {
-	m := g.request(peerpb.KafkaGroupRequest_OP_FETCH_OFFSETS, KafkaCaller{})
+	m := g.request(peerpb.KafkaGroupRequest_OP_FETCH_OFFSETS, g.reader.KafkaCaller)
 	for i := range topics {
 		t := &topics[i]
 		for j := range t.Partitions {
@@ -173,10 +191,11 @@ func (g KafkaGroup) Offsets(ctx context.Context, topics []KafkaCommitted) error 
 
 // AllOffsets returns the committed offsets in the topics that the client may read.
 func (g KafkaGroup) AllOffsets(ctx context.Context) ([]KafkaCommitted, error) {
-	return g.fetchOffsets(ctx, g.request(peerpb.KafkaGroupRequest_OP_FETCH_OFFSETS, KafkaCaller{}))
+	return g.fetchOffsets(ctx, g.request(peerpb.KafkaGroupRequest_OP_FETCH_OFFSETS, g.reader.KafkaCaller))
 }
 
 func (g KafkaGroup) fetchOffsets(ctx context.Context, m *peerpb.KafkaGroupRequest) (list []KafkaCommitted, err error) {
+	m.Stable = g.reader.Stable
 	res, err := g.send(ctx, m)
 	if status.CodeOf(err) == status.ReaderNotFound {
 		return nil, nil
@@ -191,7 +210,11 @@ func (g KafkaGroup) fetchOffsets(ctx context.Context, m *peerpb.KafkaGroupReques
 		}
 		topic := KafkaCommitted{Topic: t.Name}
 		for _, o := range t.Offsets {
-			topic.Partitions = append(topic.Partitions, KafkaCommittedOffset{Partition: o.Partition, Offset: o.Offset, Metadata: string(o.Metadata)})
+			offset := KafkaCommittedOffset{Partition: o.Partition, Offset: o.Offset, Metadata: string(o.Metadata)}
+			if o.Unstable {
+				offset.Offset, offset.Err = -1, kafkagroup.ErrUnstable
+			}
+			topic.Partitions = append(topic.Partitions, offset)
 		}
 		list = append(list, topic)
 	}

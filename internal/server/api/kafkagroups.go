@@ -47,13 +47,14 @@ const KafkaConsumerProtocol = kafkagroup.ConsumerProtocol
 // consumed through it needs no share on the topics that no member reads any more. A member is bound to its identity, and stays
 // for as long as it has share on its own subscription. No call is delayed by a rate quota.
 type KafkaGroup struct {
-	s    *Session
-	name string
+	s      *Session
+	name   string
+	reader KafkaOffsetReader
 }
 
 // Group returns the group with the given name, which need not exist. The error is invalid_argument.
 func (k Kafka) Group(name string) (KafkaGroup, error) {
-	return KafkaGroup{k.s, name}, queuesettings.CheckName(name)
+	return KafkaGroup{s: k.s, name: name}, queuesettings.CheckName(name)
 }
 
 // Now returns the cluster time, for a KafkaStamp.
@@ -79,7 +80,7 @@ func (g KafkaGroup) send(ctx context.Context, m *peerpb.KafkaGroupRequest) (*Kaf
 		case err != nil:
 			return nil, err
 		case res.Code != 0:
-			return nil, KafkaRejection{Code: kafkagroup.Code(res.Code), Reason: res.Reason}
+			return nil, KafkaRejection{Code: kafkagroup.Code(res.Code), Reason: res.Reason, Ticket: kafkagroup.Ticket(res.Ticket)}
 		case !res.Waiting:
 			return res, nil
 		case ctx.Err() != nil:
@@ -141,7 +142,7 @@ func (g Groups) describeKafka(ctx context.Context, topic, group string) (*quirev
 	}
 	return g.s.backend.KafkaGroups.DescribeKafkaGroup(ctx, topic, group, func(scope []string) error {
 		if i := slices.IndexFunc(scope, func(name string) bool { return !g.s.mayViewListed(name) }); i >= 0 {
-			return KafkaGroup{g.s, group}.refuse(g.s.viewPermission(topic), scope[i])
+			return KafkaGroup{s: g.s, name: group}.refuse(g.s.viewPermission(topic), scope[i])
 		}
 		return nil
 	})
@@ -285,7 +286,7 @@ func (g KafkaGroup) Allows(p Permission, description *KafkaGroupResult) bool {
 	return !refused
 }
 
-// Delete deletes the group with its offsets, unless it has members.
+// Delete deletes the group with its offsets, unless it has members or an open transaction.
 func (g KafkaGroup) Delete(ctx context.Context) error {
 	if err := g.authorize(ctx, MayManage); err != nil {
 		return err

@@ -48,6 +48,8 @@ type conn struct {
 	member *eventloop.Member
 	// commits is the stamp of the last offset commit. Only the responder uses it.
 	commits api.KafkaStamp
+	// tickets belongs to the responder too.
+	tickets api.KafkaTickets
 
 	// open is canceled, with kill, to close the connection at once. reading is canceled, with drain, to close it
 	// after the requests in flight have been answered.

@@ -14,23 +14,48 @@ import (
 // maxDescribedBytes limits a DescribeGroups or OffsetFetch response, whose request may name any number of large groups.
 const maxDescribedBytes = 32 << 20
 
+// describer looks up the groups of one request, until their descriptions are too large or a coordinator is unavailable.
+type describer struct {
+	k      *call
+	failed error
+}
+
+// describe calls f unless the describer has given up, and returns the code for the group.
+func (d *describer) describe(group string, f func() error) int16 {
+	err := d.failed
+	if err == nil {
+		err = f()
+	}
+	code := d.k.groupCode(group, err)
+	if code == kerr.CoordinatorNotAvailable.Code {
+		d.failed = err // each further group might take as long
+	} else if d.k.responseBytes > maxDescribedBytes {
+		d.failed = newError(kerr.PolicyViolation, "the descriptions exceed %d bytes: ask for fewer groups at a time", maxDescribedBytes)
+	}
+	return code
+}
+
+// groupOperations returns the client's permissions on a group as a set of ACL operations.
+func groupOperations(g api.KafkaGroup, description *api.KafkaGroupResult) (set int32) {
+	for operation, p := range map[kmsg.ACLOperation]api.Permission{
+		kmsg.ACLOperationDescribe: api.MayRead, kmsg.ACLOperationRead: api.MayShare, kmsg.ACLOperationDelete: api.MayManage,
+	} {
+		if g.Allows(p, description) {
+			set |= 1 << operation
+		}
+	}
+	return set
+}
+
 func describeGroups(k *call, req *kmsg.DescribeGroupsRequest, resp *kmsg.DescribeGroupsResponse) error {
-	var failed error
+	d := describer{k: k}
 	for _, name := range req.Groups {
 		out := kmsg.NewDescribeGroupsResponseGroup()
 		out.Group = name
 		if req.IncludeAuthorizedOperations { // kafka-python fails on the value that stands for "not requested"
 			out.AuthorizedOperations = 0
 		}
-		err := failed
-		if err == nil {
-			err = describeGroup(k, &out, req.IncludeAuthorizedOperations)
-		}
-		if out.ErrorCode = k.groupCode(name, err); out.ErrorCode == kerr.CoordinatorNotAvailable.Code {
-			failed = err // each further group might take as long
-		} else if k.responseBytes > maxDescribedBytes {
-			failed = newError(kerr.PolicyViolation, "the descriptions exceed %d bytes: ask for fewer groups at a time", maxDescribedBytes)
-		}
+		out.ErrorCode = d.describe(name, func() error { return describeGroup(k, &out, req.IncludeAuthorizedOperations) })
 		resp.Groups = append(resp.Groups, out)
 	}
 	return nil
@@ -42,17 +67,13 @@ func describeGroup(k *call, out *kmsg.DescribeGroupsResponseGroup, withOperation
 		return err
 	}
 	res, err := g.Describe(k.ctx)
-	if status.CodeOf(err) == status.ReaderNotFound {
-		res = &api.KafkaGroupResult{State: "Dead"}
+	if status.CodeOf(err) == status.ReaderNotFound || res.GetBrokerAssigns() { // as in Kafka, this request knows only classic groups
+		res = &api.KafkaGroupResult{State: "Dead", Scope: res.GetScope()}
 	} else if err != nil {
 		return err
 	}
-	for operation, p := range map[kmsg.ACLOperation]api.Permission{
-		kmsg.ACLOperationDescribe: api.MayRead, kmsg.ACLOperationRead: api.MayShare, kmsg.ACLOperationDelete: api.MayManage,
-	} {
-		if withOperations && g.Allows(p, res) {
-			out.AuthorizedOperations |= 1 << operation
-		}
+	if withOperations {
+		out.AuthorizedOperations = groupOperations(g, res)
 	}
 	out.State, out.ProtocolType = res.State, res.ProtocolType
 	if res.State == "Stable" { // like the members' metadata, which tools decode according to it
@@ -76,15 +97,19 @@ func listGroups(k *call, req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsRespo
 		return err
 	}
 	for _, g := range list {
-		if hasState(&g, req.StatesFilter) {
-			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.Name, ProtocolType: g.ProtocolType, GroupState: g.State})
+		out := kmsg.ListGroupsResponseGroup{Group: g.Name, ProtocolType: g.ProtocolType, GroupState: g.State, GroupType: "classic"}
+		if g.BrokerAssigns {
+			out.GroupType = "consumer"
+		}
+		if passesFilter(out.GroupState, req.StatesFilter) && passesFilter(out.GroupType, req.TypesFilter) {
+			resp.Groups = append(resp.Groups, out)
 		}
 	}
 	return nil
 }
 
-func hasState(g *api.KafkaGroupSummary, filter []string) bool {
-	return len(filter) == 0 || slices.ContainsFunc(filter, func(state string) bool { return strings.EqualFold(state, g.State) })
+func passesFilter(value string, filter []string) bool {
+	return len(filter) == 0 || slices.ContainsFunc(filter, func(wanted string) bool { return strings.EqualFold(wanted, value) })
 }
 
 func deleteGroups(k *call, req *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) error {

@@ -48,6 +48,35 @@ func offsetCommit(k *call, req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommi
 	return nil
 }
 
+func txnOffsetCommit(k *call, req *kmsg.TxnOffsetCommitRequest, resp *kmsg.TxnOffsetCommitResponse) error {
+	g, err := k.group(req.Group)
+	if err != nil {
+		return err
+	}
+	commit := api.KafkaTxnCommit{
+		KafkaCaller: api.KafkaCaller{Member: req.MemberID, Instance: orEmpty(req.InstanceID), Generation: req.Generation},
+		ID:          req.TransactionalID, Producer: req.ProducerID, Epoch: req.ProducerEpoch,
+	}
+	for _, t := range req.Topics {
+		topic := api.KafkaCommitted{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			topic.Partitions = append(topic.Partitions,
+				api.KafkaCommittedOffset{Partition: p.Partition, Offset: p.Offset, Epoch: p.LeaderEpoch, Metadata: orEmpty(p.Metadata)})
+		}
+		commit.Topics = append(commit.Topics, topic)
+	}
+	code := k.groupCode(req.Group, g.CommitInTxn(k.ctx, &k.conn.tickets, commit))
+	for _, t := range commit.Topics {
+		topic := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			topic.Partitions = append(topic.Partitions,
+				kmsg.TxnOffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: k.partitionCode(req.Group, p.Err, code)})
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return nil
+}
+
 func offsetFetch(k *call, req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetchResponse) error {
 	const firstBatchVersion = 8
 	if req.Version < firstBatchVersion {
@@ -55,7 +84,7 @@ func offsetFetch(k *call, req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetchRe
 	}
 	var failed error
 	for i := range req.Groups {
-		out := fetchOffsets(k, &req.Groups[i], failed)
+		out := fetchOffsets(k, &req.Groups[i], req.RequireStable, failed)
 		if out.ErrorCode == kerr.CoordinatorNotAvailable.Code {
 			failed = kerr.CoordinatorNotAvailable // each further group might take as long
 		} else if k.responseBytes > maxDescribedBytes {
@@ -79,7 +108,7 @@ func fetchOneGroup(k *call, req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetch
 	for i, t := range req.Topics {
 		group.Topics[i] = kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions}
 	}
-	out := fetchOffsets(k, &group, nil)
+	out := fetchOffsets(k, &group, req.RequireStable, nil)
 	resp.ErrorCode = out.ErrorCode
 	for _, t := range out.Topics {
 		topic := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
@@ -93,7 +122,7 @@ func fetchOneGroup(k *call, req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetch
 
 // fetchOffsets returns a group's offsets in the requested partitions, or in all if req.Topics is nil. If err is not nil, it
 // reports that instead.
-func fetchOffsets(k *call, req *kmsg.OffsetFetchRequestGroup, err error) kmsg.OffsetFetchResponseGroup {
+func fetchOffsets(k *call, req *kmsg.OffsetFetchRequestGroup, stable bool, err error) kmsg.OffsetFetchResponseGroup {
 	topics := make([]api.KafkaCommitted, len(req.Topics))
 	for i, t := range req.Topics {
 		topics[i].Topic = t.Topic
@@ -105,6 +134,7 @@ func fetchOffsets(k *call, req *kmsg.OffsetFetchRequestGroup, err error) kmsg.Of
 	if err == nil {
 		g, err = k.group(req.Group)
 	}
+	g = g.ReadBy(api.KafkaOffsetReader{KafkaCaller: api.KafkaCaller{Member: orEmpty(req.MemberID), Generation: req.MemberEpoch}, Stable: stable})
 	switch {
 	case err != nil:
 	case req.Topics == nil:

@@ -23,12 +23,15 @@ func groupRequests() []request {
 		{key: kmsg.SyncGroup, maxVersion: 5, handle: bind(syncGroup), longPoll: true},
 		{key: kmsg.Heartbeat, maxVersion: 4, handle: bind(heartbeat)},
 		{key: kmsg.LeaveGroup, maxVersion: 4, handle: bind(leaveGroup)},
-		{key: kmsg.OffsetCommit, maxVersion: 8, handle: bind(offsetCommit)},
-		{key: kmsg.OffsetFetch, maxVersion: 8, handle: bind(offsetFetch)},
+		{key: kmsg.OffsetCommit, maxVersion: 9, handle: bind(offsetCommit)},
+		{key: kmsg.OffsetFetch, maxVersion: 9, handle: bind(offsetFetch)},
 		{key: kmsg.OffsetDelete, handle: bind(offsetDelete)},
 		{key: kmsg.DescribeGroups, maxVersion: 5, handle: bind(describeGroups)},
-		{key: kmsg.ListGroups, maxVersion: 4, handle: bind(listGroups)},
+		{key: kmsg.ListGroups, maxVersion: 5, handle: bind(listGroups)},
 		{key: kmsg.DeleteGroups, maxVersion: 2, handle: bind(deleteGroups)},
+		{key: kmsg.TxnOffsetCommit, maxVersion: 3, handle: bind(txnOffsetCommit)},
+		{key: kmsg.ConsumerGroupHeartbeat, maxVersion: 1, handle: bind(consumerGroupHeartbeat)},
+		{key: kmsg.ConsumerGroupDescribe, maxVersion: 1, handle: bind(consumerGroupDescribe)},
 	}
 	for i := range rows {
 		rows[i].codes = groupCodes
@@ -46,7 +49,7 @@ func (k *call) group(name string) (api.KafkaGroup, error) {
 	return g, nil
 }
 
-// groupCode is like errorCode for the errors of api.KafkaGroup. No response about groups has room for a message, so it logs
+// groupCode is like errorCode for the errors of api.KafkaGroup. Few responses about groups have room for a message, so it logs
 // the reason for a rejection.
 func (k *call) groupCode(group string, err error) int16 {
 	if r, ok := errors.AsType[api.KafkaRejection](err); ok {
@@ -92,12 +95,12 @@ func findCoordinator(k *call, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindC
 }
 
 func joinGroup(k *call, req *kmsg.JoinGroupRequest, resp *kmsg.JoinGroupResponse) error {
-	const maxClientID, firstInvitingVersion = 128, 4
-	host, _, _ := net.SplitHostPort(k.clientAddress())
+	const firstInvitingVersion = 4
+	clientID, host := k.memberOrigin()
 	join := api.KafkaJoin{
 		Member: req.MemberID, Instance: orEmpty(req.InstanceID), ProtocolType: req.ProtocolType, Invite: req.Version >= firstInvitingVersion,
 		KafkaJoin: &peerpb.KafkaJoin{
-			ClientId: strings.ToValidUTF8(k.clientID[:min(len(k.clientID), maxClientID)], "?"), Host: host,
+			ClientId: clientID, Host: host,
 			SessionTimeoutMs: req.SessionTimeoutMillis, RebalanceTimeoutMs: req.RebalanceTimeoutMillis,
 		},
 	}
@@ -129,6 +132,13 @@ func joinGroup(k *call, req *kmsg.JoinGroupRequest, resp *kmsg.JoinGroupResponse
 	}
 	k.responseBytes = res.SizeVT()
 	return nil
+}
+
+// memberOrigin returns the client ID and the host under which a group lists this client.
+func (k *call) memberOrigin() (clientID, host string) {
+	const maxClientID = 128
+	host, _, _ = net.SplitHostPort(k.clientAddress())
+	return strings.ToValidUTF8(k.clientID[:min(len(k.clientID), maxClientID)], "?"), host
 }
 
 // subscriptionOf returns the topics in a consumer's metadata, every version of which starts with its number and those topics.

@@ -17,6 +17,8 @@ const (
 	firstVersion = 1
 	// consumerVersion adds the identity of the consumer. It is written only if that is known.
 	consumerVersion = 2
+	// extendedVersion adds transactions and the consumer protocol. It is written only if the group has used either.
+	extendedVersion = 3
 )
 
 // ErrMalformed means that a stored state is invalid.
@@ -25,10 +27,9 @@ var ErrMalformed = errors.New("malformed state of a Kafka group")
 // Append appends the group's stored form to b; see FORMAT.md. The fields that a commit changes are next to each other
 // where possible, which keeps the difference between two states short.
 func (s *State) Append(b []byte) []byte {
-	if s.consumer == "" {
-		b = append(b, firstVersion)
-	} else {
-		b = appendBytes(append(b, consumerVersion), s.consumer)
+	version := s.version()
+	if b = appendNumbers(b, version); version >= consumerVersion {
+		b = appendBytes(b, s.consumer)
 	}
 	b = appendNumbers(b, uint64(s.phase), uint64(s.generation), uint64(s.used))
 	b = appendBytes(appendBytes(s.standalone.all.append(b), s.protocolType), s.protocol)
@@ -43,10 +44,28 @@ func (s *State) Append(b []byte) []byte {
 		t := &s.offsets[i]
 		b = appendNumbers(appendBytes(append(b, t.ID[:]...), t.Name), uint64(t.used), uint64(len(t.Offsets)))
 		for _, o := range t.Offsets {
-			b = appendBytes(appendNumbers(b, uint64(o.Partition), uint64(o.Offset)), o.Metadata)
+			b = o.append(b)
 		}
 	}
+	if version >= extendedVersion {
+		b = s.appendAssignments(s.appendTxns(b))
+	}
 	return b
+}
+
+// version returns the oldest version of the format that can hold the state.
+func (s *State) version() uint64 {
+	switch {
+	case s.brokerAssigns || len(s.producers) > 0:
+		return extendedVersion
+	case s.consumer != "":
+		return consumerVersion
+	}
+	return firstVersion
+}
+
+func (o Offset) append(b []byte) []byte {
+	return appendBytes(appendNumbers(b, uint64(o.Partition), uint64(o.Offset)), o.Metadata)
 }
 
 func (m *Member) append(b []byte) []byte {
@@ -57,15 +76,24 @@ func (m *Member) append(b []byte) []byte {
 	for _, p := range m.Protocols {
 		b = appendBytes(appendBytes(b, p.Name), p.Metadata)
 	}
-	b = appendNumbers(b, uint64(len(m.Topics)))
-	for _, topic := range m.Topics {
-		b = appendBytes(b, topic)
+	return m.commits.append(appendFlags(appendBytes(appendNames(b, m.Topics), m.Assignment), m.joined))
+}
+
+func appendNames(b []byte, names []string) []byte {
+	b = appendNumbers(b, uint64(len(names)))
+	for _, name := range names {
+		b = appendBytes(b, name)
 	}
-	joined := byte(0)
-	if m.joined {
-		joined = 1
+	return b
+}
+
+func appendFlags(b []byte, flags ...bool) []byte {
+	for _, set := range flags {
+		if b = append(b, 0); set {
+			b[len(b)-1] = 1
+		}
 	}
-	return m.commits.append(append(appendBytes(b, m.Assignment), joined))
+	return b
 }
 
 func (o commitOrder) append(b []byte) []byte {
@@ -87,16 +115,16 @@ func appendBytes[T string | []byte](b []byte, v T) []byte {
 func Load(stored []byte, now Time) (*State, error) {
 	d := decoder{varint.Scanner{Rest: stored}}
 	var consumer string
-	switch version := d.Uvarint(); version {
+	version := d.Uvarint()
+	switch version {
 	case firstVersion:
-	case consumerVersion:
+	case consumerVersion, extendedVersion:
 		consumer = d.text()
-		d.require(consumer != "")
 	default:
 		return nil, fmt.Errorf("%w: unknown version %d", ErrMalformed, version)
 	}
 	s := &State{
-		phase: Phase(d.upTo(uint64(Stable))), generation: int32(d.upTo(math.MaxInt32)), used: ident.Timestamp(d.Uvarint()),
+		phase: Phase(d.upTo(uint64(Reconciling))), generation: d.int32(), used: ident.Timestamp(d.Uvarint()),
 		standalone: standaloneOrder{all: d.commitOrder()}, protocolType: d.text(), protocol: d.text(), consumer: consumer,
 	}
 	s.standalone.loaded = s.standalone.all
@@ -114,19 +142,27 @@ func Load(stored []byte, now Time) (*State, error) {
 		d.require(at == len(s.offsets) && !found)
 		s.offsets = append(s.offsets, t)
 	}
-	if d.Bad || len(d.Rest) > 0 || !s.isConsistent() {
+	if version >= extendedVersion {
+		d.txns(s, now)
+		d.assignments(s, now)
+	}
+	if d.Bad || len(d.Rest) > 0 || version != s.version() || !s.isConsistent() {
 		return nil, ErrMalformed
 	}
 	s.restartDeadline(now)
 	return s, nil
 }
 
-// isConsistent reports whether a group has members unless it is empty, and whether they have a strategy in common.
+// isConsistent reports whether a group has members unless it is empty, and whether their state fits its phase and protocol.
 func (s *State) isConsistent() bool {
 	if len(s.members.list) == 0 {
 		return s.phase == Empty
 	}
-	return s.phase != Empty && slices.ContainsFunc(s.members.list[0].Protocols, func(p Protocol) bool { return s.allSupport(p.Name, nil) })
+	if s.brokerAssigns {
+		return s.phase == s.survey() && len(s.invited.list) == 0
+	}
+	return s.phase != Empty && s.phase != Reconciling &&
+		slices.ContainsFunc(s.members.list[0].Protocols, func(p Protocol) bool { return s.allSupport(p.Name, nil) })
 }
 
 type decoder struct{ varint.Scanner }
@@ -145,8 +181,24 @@ func (d *decoder) upTo(limit uint64) uint64 {
 	return n
 }
 
-func (d *decoder) text() string  { return string(d.Take(d.Uvarint())) }
-func (d *decoder) bytes() []byte { return bytes.Clone(d.Take(d.Uvarint())) }
+func (d *decoder) text() string   { return string(d.Take(d.Uvarint())) }
+func (d *decoder) bytes() []byte  { return bytes.Clone(d.Take(d.Uvarint())) }
+func (d *decoder) flag() bool     { return d.upTo(1) == 1 }
+func (d *decoder) int32() int32   { return int32(d.upTo(math.MaxInt32)) }
+func (d *decoder) offset() Offset { return Offset{d.int32(), int64(d.Uvarint()), d.text()} }
+
+func (d *decoder) topicID() (id ident.TopicID) {
+	copy(id[:], d.Take(uint64(len(id))))
+	return id
+}
+
+func (d *decoder) names() (names []string) {
+	for n := d.Uvarint(); n > 0 && !d.Bad; n-- {
+		names = append(names, d.text())
+	}
+	d.require(slices.IsSorted(names))
+	return names
+}
 
 func (d *decoder) commitOrder() commitOrder {
 	return commitOrder{ident.Timestamp(d.Uvarint()), Stamp{ident.Timestamp(d.Uvarint()), d.Uvarint()}}
@@ -164,19 +216,14 @@ func (d *decoder) member() *Member {
 	for range d.upTo(MaxProtocols) {
 		m.Protocols = append(m.Protocols, Protocol{d.text(), d.bytes()})
 	}
-	for n := d.Uvarint(); n > 0 && !d.Bad; n-- {
-		m.Topics = append(m.Topics, d.text())
-	}
-	d.require(slices.IsSorted(m.Topics))
-	m.Assignment, m.joined, m.commits = d.bytes(), d.upTo(1) == 1, d.commitOrder()
+	m.Topics, m.Assignment, m.joined, m.commits = d.names(), d.bytes(), d.flag(), d.commitOrder()
 	return m
 }
 
 func (d *decoder) topic() (t TopicOffsets) {
-	copy(t.ID[:], d.Take(uint64(len(t.ID))))
-	t.Name, t.used = d.text(), ident.Timestamp(d.Uvarint())
+	t.ID, t.Name, t.used = d.topicID(), d.text(), ident.Timestamp(d.Uvarint())
 	for n := d.Uvarint(); n > 0 && !d.Bad; n-- {
-		o := Offset{int32(d.upTo(math.MaxInt32)), int64(d.Uvarint()), d.text()}
+		o := d.offset()
 		d.require(len(t.Offsets) == 0 || t.Offsets[len(t.Offsets)-1].Partition < o.Partition)
 		t.Offsets = append(t.Offsets, o)
 	}

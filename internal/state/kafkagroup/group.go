@@ -1,7 +1,7 @@
-// Package kafkagroup is the state machine of a Kafka consumer group under the classic protocol. It is pure: time is an
-// input, and it does no I/O.
+// Package kafkagroup is the state machine of a Kafka consumer group. It is pure: time is an input, and it does no I/O.
 //
-// The clients compute the assignments. The group only gathers its members into numbered generations, and passes their
+// All members of a group use the same one of two protocols. [State.Beat] describes the consumer protocol. Under the classic one,
+// the clients compute the assignments. The group only gathers its members into numbered generations, and passes their
 // subscriptions to the leader and the leader's assignments back. It treats both as opaque bytes, so eager and
 // cooperative rebalancing are the same to it.
 //
@@ -25,15 +25,17 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// Limits of a group. The three sizes together keep its state within one value of a state store.
+// Limits of a group. The four sizes together keep its state within one value of a state store.
 const (
 	// MaxMembers includes the clients that have been given a member ID and have not joined yet.
 	MaxMembers = 2000
 	// MaxMemberBytes limits the names and subscriptions of all members, and MaxAssignmentBytes their assignments.
 	MaxMemberBytes     = 4 << 20
 	MaxAssignmentBytes = 1 << 20
-	// MaxOffsetBytes limits the committed offsets. Each counts as offsetOverhead bytes plus its metadata.
+	// MaxOffsetBytes limits the committed and the pending offsets. Each counts as offsetOverhead bytes plus its metadata.
 	MaxOffsetBytes = 2 << 20
+	// MaxProducerBytes limits the transactional producers. Each counts as producerOverhead bytes plus its names.
+	MaxProducerBytes = 512 << 10
 	// MaxOffsetMetadata limits the metadata of one offset.
 	MaxOffsetMetadata = 4096
 	// MaxProtocols limits the assignment strategies of one member, and MaxNameBytes their names and the protocol type.
@@ -61,11 +63,13 @@ const (
 	CompletingRebalance
 	// Stable means that the generation has its assignments.
 	Stable
+	// Reconciling means that some members of the consumer protocol have yet to reach their targets.
+	Reconciling
 )
 
 // String returns Kafka's name for the phase.
 func (p Phase) String() string {
-	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[p]
+	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Reconciling"}[p]
 }
 
 // Time is the current time on two clocks.
@@ -86,7 +90,13 @@ type State struct {
 	members roster
 	// invited holds the clients that have been given a member ID, with which they have yet to join.
 	invited roster
-	offsets offsetTable
+	// brokerAssigns is set if the last members have used the consumer protocol. The generation is then the group's epoch, and
+	// the strategy its assignor.
+	brokerAssigns bool
+	topics        topicTable
+	offsets       offsetTable
+	producers     []*producer
+	pending       pendingOffsets
 	// standalone orders the commits from outside the group.
 	standalone standaloneOrder
 	// consumer is the identity that has last committed as a consumer of the group, or empty if that is not known.
@@ -124,8 +134,21 @@ func (s *State) SessionTimeout(member string) time.Duration {
 	return 0
 }
 
-// HasTimers reports whether Expire has any timeout to watch.
-func (s *State) HasTimers() bool { return len(s.members.list)+len(s.invited.list) > 0 }
+// HasTimers reports whether Expire or DueTxns has any timeout to watch.
+func (s *State) HasTimers() bool {
+	return len(s.members.list)+len(s.invited.list) > 0 || s.openProducer() != nil
+}
+
+// CheckDeletable returns an error if the group has members, or a transaction that might yet commit offsets.
+func (s *State) CheckDeletable() error {
+	if len(s.members.list) > 0 {
+		return ErrNotEmpty
+	}
+	if p := s.openProducer(); p != nil {
+		return reject(NonEmptyGroup, "the group is part of an open transaction of %q: wait for its end, or abort it", p.Txn.ID)
+	}
+	return nil
+}
 
 // Revision returns a number that increases whenever the result of Append changes.
 func (s *State) Revision() uint64 { return s.revision }
@@ -148,13 +171,24 @@ func (s *State) SubscriptionOf(member string) []string {
 	return nil
 }
 
+// SubscriptionGrowth returns the bytes of those names to which a member does not subscribe yet. It is 0 for an unknown member.
+func (s *State) SubscriptionGrowth(member string, topics []string) (n int) {
+	for _, topic := range topics {
+		if m := s.members.byID[member]; m != nil && !m.subscribes(topic) {
+			n += len(topic)
+		}
+	}
+	return n
+}
+
 // MemoryBytes estimates the memory that the state holds.
 func (s *State) MemoryBytes() int {
-	const perMember, perPartitionOrder = 384, 96
+	const perMember, perPartitionOrder = 512, 96
 	n := s.members.bytes + s.invited.bytes + perMember*(len(s.members.list)+len(s.invited.list))
 	for _, m := range s.members.list {
 		n += len(m.Assignment)
 	}
+	n += 2*(s.producerBytes()+s.pending.size()) + 3*s.topics.size() // these are larger decoded than encoded
 	return n + s.offsets.size() + perPartitionOrder*len(s.standalone.partitions)
 }
 
@@ -181,8 +215,11 @@ func (s *State) find(c Caller) (*Member, error) {
 	return m, nil
 }
 
-// current is like find, but also requires the current generation. It extends the member's session.
+// current is like find, but also requires the current generation of the classic protocol. It extends the member's session.
 func (s *State) current(now Time, c Caller) (*Member, error) {
+	if s.brokerAssigns {
+		return nil, ErrUnknownMember
+	}
 	m, err := s.find(c)
 	if err != nil {
 		return nil, err
@@ -229,6 +266,8 @@ func (s *State) Expire(now Time) {
 	s.uninvite(expired)
 	s.evict(now, expired)
 	switch {
+	case s.brokerAssigns:
+		s.evict(now, func(m *Member) bool { return m.revoking && now.Elapsed >= m.revokeBy })
 	case now.Elapsed < s.deadline:
 	case s.phase == PreparingRebalance:
 		s.evict(now, func(m *Member) bool { return !m.joined })
@@ -263,6 +302,10 @@ func (s *State) evict(now Time, match func(*Member) bool) {
 	}
 	for _, m := range gone {
 		s.release(now, m)
+	}
+	if s.brokerAssigns {
+		s.reassign()
+		return
 	}
 	s.rebalance(now)
 	s.advance(now)

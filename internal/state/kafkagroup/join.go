@@ -66,11 +66,14 @@ func (s *State) Join(now Time, r JoinRequest) (*Joined, error) {
 	if err := r.Check(); err != nil {
 		return nil, err
 	}
+	if s.brokerAssigns && s.phase != Empty {
+		return nil, reject(InconsistentGroupProtocol, "the group's members use group.protocol=consumer: use that too, or stop them all first")
+	}
 	if r.RebalanceTimeout <= 0 { // the first version of the request has none
 		r.RebalanceTimeout = r.SessionTimeout
 	}
 	r.RebalanceTimeout = min(r.RebalanceTimeout, MaxRebalanceTimeout)
-	r.Topics = slices.Compact(slices.Sorted(slices.Values(r.Topics)))
+	r.Topics = union(r.Topics)
 
 	m, err := s.find(Caller{Member: r.ID, Instance: r.Instance, Identity: r.Identity})
 	invitation := s.invited.byID[r.ID]
@@ -108,18 +111,27 @@ func (s *State) await(now Time, m *Member) *Joined {
 	return j
 }
 
-// checkFits returns an error unless the group can have a member with the given profile in place of old, which may be nil.
-func (s *State) checkFits(r *JoinRequest, old *Member) error {
-	count, size := len(s.members.list)+len(s.invited.list)+1, s.members.bytes+s.invited.bytes+r.size()
+// checkLimits returns an error unless the group has room for a member with the given profile in place of old, which may be nil.
+func (s *State) checkLimits(p *Profile, old *Member) error {
+	count, size := len(s.members.list)+len(s.invited.list)+1, s.members.bytes+s.invited.bytes+p.size()
 	if old != nil {
 		count, size = count-1, size-old.size()
 	}
-	alone := !slices.ContainsFunc(s.members.list, func(m *Member) bool { return m != old })
 	switch {
 	case count > MaxMembers:
 		return reject(GroupMaxSizeReached, "the group has reached the limit of %d members: run fewer consumers", MaxMembers)
 	case size > MaxMemberBytes:
 		return reject(GroupMaxSizeReached, "the subscriptions of the group's members would exceed %d bytes: divide its topics among several groups", MaxMemberBytes)
+	}
+	return nil
+}
+
+// checkFits is like checkLimits, and also requires a strategy in common with the other members.
+func (s *State) checkFits(r *JoinRequest, old *Member) error {
+	if err := s.checkLimits(&r.Profile, old); err != nil {
+		return err
+	}
+	switch alone := !slices.ContainsFunc(s.members.list, func(m *Member) bool { return m != old }); {
 	case alone:
 		return nil
 	case r.ProtocolType != s.protocolType:
@@ -165,7 +177,7 @@ func (s *State) admit(now Time, r *JoinRequest) (*Member, error) {
 	s.notBefore = min(now.Elapsed+gatherDelay, s.gatherUntil)
 	m := &Member{Profile: r.Profile}
 	s.members.add(m)
-	s.protocolType = r.ProtocolType
+	s.protocolType, s.brokerAssigns = r.ProtocolType, false
 	s.rebalance(now)
 	return m, nil
 }
@@ -242,7 +254,7 @@ func (s *State) advance(now Time) {
 		len(members) > 0 && (now.Elapsed < s.notBefore || slices.ContainsFunc(members, func(m *Member) bool { return !m.joined })) {
 		return
 	}
-	s.generation = s.generation%math.MaxInt32 + 1
+	s.generation = nextEpoch(s.generation)
 	s.gatherUntil, s.notBefore = 0, 0
 	s.revision++
 	if len(members) == 0 {
@@ -255,6 +267,9 @@ func (s *State) advance(now Time) {
 		m.joined, m.Assignment = false, nil
 	}
 }
+
+// nextEpoch returns the positive generation or epoch that follows n.
+func nextEpoch(n int32) int32 { return n%math.MaxInt32 + 1 }
 
 // vote returns the common strategy that most members prefer. The leader's order breaks a tie.
 func (s *State) vote() string {

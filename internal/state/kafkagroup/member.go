@@ -25,6 +25,17 @@ type Profile struct {
 	Protocols []Protocol
 	// Topics is the sorted subscription of a consumer.
 	Topics []string
+
+	// The remaining fields belong to the consumer protocol, under which Topics is the union of Named and Matches.
+	Rack, Assignor, Pattern string
+	Named, Matches          []string
+}
+
+// union returns the sorted names that are in any of the lists.
+func union(lists ...[]string) []string {
+	names := slices.Concat(lists...)
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // Member is a member of a group.
@@ -38,6 +49,7 @@ type Member struct {
 	// commits orders its commits.
 	commits commitOrder
 	expires time.Duration
+	reconciliation
 }
 
 func (m *Member) touch(now Time) { m.expires = now.Elapsed + m.SessionTimeout }
@@ -90,10 +102,12 @@ func (p *Profile) size() int {
 	for _, protocol := range p.Protocols {
 		n += 2*perLength + len(protocol.Name) + len(protocol.Metadata)
 	}
-	for _, topic := range p.Topics {
-		n += perLength + len(topic)
+	for _, topics := range [][]string{p.Topics, p.Named, p.Matches} {
+		for _, topic := range topics {
+			n += perLength + len(topic)
+		}
 	}
-	return n
+	return n + len(p.Rack) + len(p.Assignor) + len(p.Pattern)
 }
 
 // roster is an ordered set of members. The zero value is empty.

@@ -140,12 +140,35 @@ func (t *offsetTable) put(now ident.Timestamp, commit *TopicOffsets) {
 // from an administrator.
 func (c Caller) IsStandalone() bool { return c.Generation < 0 }
 
+var errOffsetsTooLarge = reject(InvalidCommitOffsetSize, "the offsets of a group must be at most %d bytes, at %d bytes plus metadata each: "+
+	"delete those of unused topics, or commit less metadata", MaxOffsetBytes, offsetOverhead)
+
+// committer returns the member that sent a commit, if its generation or epoch is the current one.
+func (s *State) committer(now Time, c Caller) (*Member, error) {
+	if !s.brokerAssigns {
+		return s.current(now, c)
+	}
+	m, err := s.find(c)
+	if err == nil && (m.away || c.Generation != m.epoch) {
+		return nil, ErrStaleEpoch
+	}
+	return m, err
+}
+
+// CheckFetcher returns an error if a member of the consumer protocol fetches offsets with another epoch than its current one.
+func (s *State) CheckFetcher(now Time, c Caller) (err error) {
+	if s.brokerAssigns && c.Member != "" && !c.IsStandalone() {
+		_, err = s.committer(now, c)
+	}
+	return err
+}
+
 // Commit stores all the offsets or none. It requires a member of the current generation, or an empty group.
 func (s *State) Commit(now Time, c Caller, stamp Stamp, commit []TopicOffsets) error {
 	var member *Member
 	if !c.IsStandalone() || s.phase != Empty {
 		var err error
-		if member, err = s.current(now, c); err != nil {
+		if member, err = s.committer(now, c); err != nil {
 			return err
 		}
 		if s.phase == CompletingRebalance { // the member does not know its partitions yet
@@ -153,9 +176,8 @@ func (s *State) Commit(now Time, c Caller, stamp Stamp, commit []TopicOffsets) e
 		}
 	}
 	switch growth := s.offsets.growth(commit); {
-	case growth > 0 && s.offsets.size()+growth > MaxOffsetBytes:
-		return reject(InvalidCommitOffsetSize, "the offsets of a group must be at most %d bytes, at %d bytes plus metadata each: "+
-			"delete those of unused topics, or commit less metadata", MaxOffsetBytes, offsetOverhead)
+	case growth > 0 && s.offsets.size()+s.pending.size()+growth > MaxOffsetBytes:
+		return errOffsetsTooLarge
 	case s.isOvertaken(member, stamp, commit):
 		return ErrOvertaken
 	case member == nil:
@@ -167,6 +189,7 @@ func (s *State) Commit(now Time, c Caller, stamp Stamp, commit []TopicOffsets) e
 	for i := range commit {
 		s.offsets.put(now.Cluster, &commit[i])
 	}
+	s.pending.supersede(commit)
 	s.used = now.Cluster
 	s.revision++
 	return nil
@@ -239,7 +262,7 @@ func (s *State) Subscribers(topic string) (n int) {
 	return n
 }
 
-// DeleteOffsets deletes the offsets of the given partitions, unless a member may be reading their topic.
+// DeleteOffsets deletes the offsets of the given partitions, unless a member may be reading their topic. Pending offsets stay.
 func (s *State) DeleteOffsets(of *TopicOffsets) error {
 	if s.Subscribers(of.Name) > 0 {
 		return ErrSubscribed
@@ -256,25 +279,48 @@ func (s *State) DeleteOffsets(of *TopicOffsets) error {
 	return nil
 }
 
-// LimitOffset lowers the offset of a partition to end, and reports whether it was higher.
-func (s *State) LimitOffset(topic ident.TopicID, partition int32, end int64) bool {
-	t := s.offsets.of(topic)
-	i, ok := t.search(partition)
-	if !ok || t.Offsets[i].Offset <= end {
-		return false
+// OffsetTopics returns the IDs and names of the topics that have committed or pending offsets.
+func (s *State) OffsetTopics() (list []Topic) {
+	for _, t := range s.offsets {
+		list = append(list, Topic{ID: t.ID, Name: t.Name})
 	}
-	t.Offsets[i].Offset = end
-	s.revision++
-	return true
+	seen := map[ident.TopicID]bool{}
+	for _, o := range s.pending {
+		if _, committed := s.offsets.search(o.topic); !committed && !seen[o.topic] {
+			seen[o.topic], list = true, append(list, Topic{ID: o.topic, Name: o.name})
+		}
+	}
+	return list
+}
+
+// LimitOffsets lowers the committed and pending offsets of a topic to the ends of its partitions, and reports whether any was higher.
+func (s *State) LimitOffsets(topic ident.TopicID, ends []int64) (lowered bool) {
+	limit := func(o *Offset) {
+		if int(o.Partition) < len(ends) && o.Offset > ends[o.Partition] {
+			o.Offset, lowered = ends[o.Partition], true
+			s.revision++
+		}
+	}
+	committed := s.offsets.of(topic).Offsets
+	for i := range committed {
+		limit(&committed[i])
+	}
+	for i := range s.pending {
+		if s.pending[i].topic == topic {
+			limit(&s.pending[i].Offset)
+		}
+	}
+	return lowered
 }
 
 // Prune drops the offsets of deleted topics and those whose retention has ended. It reports whether there were any.
 func (s *State) Prune(now Time, deleted func(ident.TopicID) bool) bool {
-	before := len(s.offsets)
+	before := len(s.offsets) + len(s.pending)
+	s.pending = slices.DeleteFunc(s.pending, func(o pendingOffset) bool { return deleted(o.topic) })
 	s.offsets = slices.DeleteFunc(s.offsets, func(t TopicOffsets) bool {
 		return deleted(t.ID) || now.Cluster.Sub(t.used) >= OffsetRetention && s.Subscribers(t.Name) == 0
 	})
-	if len(s.offsets) == before {
+	if len(s.offsets)+len(s.pending) == before {
 		return false
 	}
 	s.standalone.trim(s.offsets)

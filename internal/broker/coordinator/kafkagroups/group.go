@@ -46,6 +46,8 @@ type group struct {
 	announced progress
 	// deleting is set once the group has been found empty, and must stay so until it is deleted.
 	deleting bool
+	// resolving is set while the entries of open transactions are being read.
+	resolving bool
 }
 
 type progress struct {
@@ -71,17 +73,13 @@ func (g *group) Restore(_ context.Context, stored []byte) (_ session.Restored, e
 // consumers would skip the new records at those offsets, which may have been appended before the group is first used.
 func (g *group) Reconcile(ctx context.Context) error {
 	g.state.EndSessions(g.now())
-	for _, id := range topicIDs(g.state) {
-		ends, err := g.svc.b.RestoredEnds(ctx, id)
+	for _, t := range g.state.OffsetTopics() {
+		ends, err := g.svc.b.RestoredEnds(ctx, t.ID)
 		if err != nil && status.CodeOf(err) != status.TopicNotFound {
 			return err
 		}
-		lowered := false
-		for partition, end := range ends {
-			lowered = g.state.LimitOffset(id, int32(partition), end) || lowered
-		}
-		if lowered {
-			g.svc.env.Log.Warn("the backup lacks records that a Kafka group had committed", "topic", g.state.OffsetsOf(id).Name, "group", g.own.Name)
+		if g.state.LimitOffsets(t.ID, ends) {
+			g.svc.env.Log.Warn("the backup lacks records that a Kafka group had committed", "topic", t.Name, "group", g.own.Name)
 		}
 	}
 	return nil
@@ -156,6 +154,7 @@ func (g *group) Maintain() {
 	}
 	g.clock.Tick()
 	g.state.Expire(g.now())
+	g.startResolving()
 	g.publish()
 	if g.isIdle() && time.Since(g.used) > coord.IdleTimeout {
 		g.own.Close(coord.ErrNotCoordinator)
@@ -185,7 +184,7 @@ func (g *group) Serve(ctx context.Context, request wire.Message) (wire.Message, 
 	case !ok:
 		return nil, coord.ErrUnexpectedRequest
 	case m.Op == peerpb.KafkaGroupRequest_OP_DELETE:
-		return g.deleteIf(ctx, func() bool { return len(g.state.Members()) == 0 })
+		return g.deleteIf(ctx, g.state.CheckDeletable)
 	case m.Op == peerpb.KafkaGroupRequest_OP_PRUNE:
 		return g.prune(ctx)
 	}
@@ -262,17 +261,12 @@ func (g *group) awaitDurable(ctx context.Context, revision uint64) error {
 	return nil
 }
 
-// checkGrowth returns an error if a request would add a member or offsets, and there is no memory for them, or the group is
+// checkGrowth returns an error if a request would add a member, a producer or offsets, and there is no memory for them, or the group is
 // large and the storage quota is used up.
 func (g *group) checkGrowth(ctx context.Context, m *peerpb.KafkaGroupRequest) error {
-	growth, newMember := 0, m.Op == peerpb.KafkaGroupRequest_OP_JOIN && Creates(m)
 	g.mu.Lock()
-	if newMember {
-		growth = m.Join.SizeVT()
-	} else if m.Op == peerpb.KafkaGroupRequest_OP_COMMIT {
-		growth = g.state.Growth(offsetsOf(m.Topics))
-	}
-	staysLoaded, large := newMember || g.state.HasTimers(), g.size >= freeBytes
+	growth, newMember := growthOf(g.state, m)
+	staysLoaded, large := newMember || m.Txn != nil || g.state.HasTimers(), g.size >= freeBytes
 	g.mu.Unlock()
 	switch {
 	case growth == 0:
@@ -297,7 +291,7 @@ func (g *group) prune(ctx context.Context) (*peerpb.KafkaGroupResponse, error) {
 	g.mu.Lock()
 	if g.deleting || !g.state.Prune(g.now(), gone) {
 		g.mu.Unlock()
-		return g.deleteIf(ctx, func() bool { return g.state.IsUnused(g.now()) })
+		return g.deleteIf(ctx, g.checkUnused)
 	}
 	done := g.own.SaveLast() // an ordinary write might be a delta, whose base would keep the metadata of a deleted topic
 	g.mu.Unlock()
@@ -307,13 +301,20 @@ func (g *group) prune(ctx context.Context) (*peerpb.KafkaGroupResponse, error) {
 	return nil, coord.ErrNotCoordinator // the retry loads the group again, and may find it unused
 }
 
-// deleteIf deletes the group if allowed, which is called with g.mu held, returns true.
-func (g *group) deleteIf(ctx context.Context, allowed func() bool) (*peerpb.KafkaGroupResponse, error) {
+func (g *group) checkUnused() error {
+	if !g.state.IsUnused(g.now()) {
+		return kafkagroup.ErrNotEmpty
+	}
+	return nil
+}
+
+// deleteIf deletes the group unless check, which is called with g.mu held, returns a rejection.
+func (g *group) deleteIf(ctx context.Context, check func() error) (*peerpb.KafkaGroupResponse, error) {
 	g.mu.Lock()
 	err := g.checkServing()
-	if err != nil || !allowed() {
+	if rejection := check(); err != nil || rejection != nil {
 		g.mu.Unlock()
-		return rejectionOf(kafkagroup.ErrNotEmpty), err
+		return rejectionOf(rejection), err
 	}
 	g.deleting = true
 	revision := g.state.Revision()

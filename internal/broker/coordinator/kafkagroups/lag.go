@@ -103,7 +103,7 @@ func (svc *Service) describe(ctx context.Context, s *kafkagroup.State, t Topic) 
 		if !s.Reads(m, t.Name.Topic) {
 			continue
 		}
-		name, partitions := strings.ToValidUTF8(m.ID, "?"), m.Partitions(t.Name.Topic)
+		name, partitions := strings.ToValidUTF8(m.ID, "?"), s.PartitionsOf(m, t.Name.Topic)
 		offsets := map[int32]int64{}
 		for _, partition := range partitions {
 			if offset, ok := p.offsets[partition]; ok {

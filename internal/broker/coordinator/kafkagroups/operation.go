@@ -7,8 +7,10 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/kafkagroup"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 )
 
 // operation translates one request into calls of the state machine. Its responses share no mutable memory with the state.
@@ -39,7 +41,15 @@ func (op *operation) apply(now kafkagroup.Time) (*peerpb.KafkaGroupResponse, err
 	case peerpb.KafkaGroupRequest_OP_COMMIT:
 		err = op.commit(now, res)
 	case peerpb.KafkaGroupRequest_OP_FETCH_OFFSETS:
-		res.Topics = op.fetchOffsets()
+		err, res.Topics = op.state.CheckFetcher(now, callerOf(m)), op.fetchOffsets()
+	case peerpb.KafkaGroupRequest_OP_TXN_STEP:
+		err = op.state.Step(now, rpc.KafkaTxnOf(m.Txn), kafkatxn.Step(m.Step))
+	case peerpb.KafkaGroupRequest_OP_TXN_COMMIT:
+		err = op.commitInTxn(now, res)
+	case peerpb.KafkaGroupRequest_OP_BEAT:
+		err = op.beat(now, res)
+	case peerpb.KafkaGroupRequest_OP_MATCH:
+		err = op.state.Match(now, callerOf(m), m.Beat.GetPattern(), m.Beat.GetMatches(), op.catalog())
 	case peerpb.KafkaGroupRequest_OP_DELETE_OFFSETS:
 		for _, topic := range offsetsOf(m.Topics) {
 			res.Codes = append(res.Codes, rejectionOf(op.state.DeleteOffsets(&topic)).Code)
@@ -52,7 +62,7 @@ func (op *operation) apply(now kafkagroup.Time) (*peerpb.KafkaGroupResponse, err
 	if err != nil {
 		return rejectionOf(err), nil
 	}
-	res.State, res.Generation = op.state.Phase().String(), op.state.Generation()
+	res.State, res.Generation, res.BrokerAssigns = op.state.Phase().String(), op.state.Generation(), op.state.BrokerAssigns()
 	res.ProtocolType, res.Protocol = op.state.Protocol()
 	return res, nil
 }
@@ -100,28 +110,41 @@ func (op *operation) fetchOffsets() (list []*peerpb.KafkaOffsets) {
 	for _, t := range op.m.Topics {
 		wanted[t.Name] = true
 	}
-	for _, t := range op.state.Offsets() {
+	unstable := op.state.Unstable()
+	for _, t := range op.state.OffsetTopics() {
 		if len(wanted) > 0 && !wanted[t.Name] || op.svc.b.Deleted(t.ID) {
 			continue
 		}
 		topic := &peerpb.KafkaOffsets{Id: slices.Clone(t.ID[:]), Name: t.Name}
-		for _, o := range t.Offsets {
+		for _, o := range op.state.OffsetsOf(t.ID).Offsets {
 			topic.Offsets = append(topic.Offsets, &peerpb.KafkaOffset{Partition: o.Partition, Offset: o.Offset, Metadata: []byte(o.Metadata)})
 		}
-		list = append(list, topic)
+		if op.m.Stable {
+			markUnstable(topic, unstable[t.ID], len(wanted) > 0)
+		}
+		if len(topic.Offsets) > 0 {
+			list = append(list, topic)
+		}
 	}
 	return list
 }
 
 func (op *operation) describe(res *peerpb.KafkaGroupResponse) {
 	res.Scope, res.FormerScope = op.svc.scopeOf(op.state), formerScopeOf(op.state, op.m.Identity)
+	for _, t := range op.state.PendingTxns() {
+		res.Txns = append(res.Txns, rpc.KafkaTxnMessage(t))
+	}
 	if op.m.Op == peerpb.KafkaGroupRequest_OP_SUMMARIZE {
 		return
 	}
 	_, protocol := op.state.Protocol()
+	assigned, target := op.state.Assignments()
 	for _, m := range op.state.Members() {
 		member := &peerpb.KafkaMember{Id: m.ID, Instance: m.Instance, ClientId: m.ClientID, Host: m.Host}
-		if op.state.Phase() == kafkagroup.Stable {
+		if op.state.BrokerAssigns() {
+			member.Epoch, member.Rack, member.Named, member.Pattern = m.Epoch(), m.Rack, m.Named, m.Pattern
+			member.Assigned, member.Target = assignmentMessage(assigned[m]), assignmentMessage(target[m])
+		} else if op.state.Phase() == kafkagroup.Stable {
 			member.Metadata, _ = m.Metadata(protocol)
 			member.Assignment = m.Assignment
 		}
@@ -132,7 +155,7 @@ func (op *operation) describe(res *peerpb.KafkaGroupResponse) {
 // rejectionOf returns the response for an error of the state machine, which may be nil.
 func rejectionOf(err error) *peerpb.KafkaGroupResponse {
 	r, _ := errors.AsType[kafkagroup.Rejection](err)
-	return &peerpb.KafkaGroupResponse{Code: int32(r.Code), Reason: r.Reason}
+	return &peerpb.KafkaGroupResponse{Code: int32(r.Code), Reason: r.Reason, Ticket: uint64(r.Ticket)}
 }
 
 func callerOf(m *peerpb.KafkaGroupRequest) kafkagroup.Caller {

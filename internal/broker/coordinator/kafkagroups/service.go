@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/kafkagroup"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 	"github.com/quirelog/quire/internal/state/ownership"
 	"github.com/quirelog/quire/status"
 )
@@ -33,10 +34,14 @@ type Broker interface {
 	Level() feature.Level
 	// PinKafkaConsumers locks the nodes that lack feature.KafkaConsumers out of the cluster for good.
 	PinKafkaConsumers(ctx context.Context) error
+	Enable(ctx context.Context, f feature.Feature, what string) error
+	Timeline() uint64
 	KnowsStateStore(name string) bool
 	TopicID(name string) (ident.TopicID, error)
 	// TopicInfo returns the local catalog's entry of a topic, or nil.
 	TopicInfo(topic ident.TopicID) *catalog.Topic
+	// TopicNamed is like TopicInfo for a name.
+	TopicNamed(name catalog.Name) *catalog.Topic
 	Deleted(topic ident.TopicID) bool
 	// CursorAt returns the cursor that is before the given offset in each partition, or at the partition's nearest
 	// bound. Other partitions are unassigned.
@@ -55,6 +60,8 @@ type Config struct {
 	MemoryBytes int64
 	// OnLimit is called with the name of a limit whenever a request is rejected at it.
 	OnLimit func(name string)
+	// Resolve may be nil.
+	Resolve Resolver
 }
 
 // Service creates the sessions of Kafka groups, and reads their stored states. It is safe for concurrent use.
@@ -117,16 +124,25 @@ func Creates(m *peerpb.KafkaGroupRequest) bool {
 		return m.Arrival != peerpb.KafkaGroupRequest_ARRIVAL_UNSPECIFIED
 	case peerpb.KafkaGroupRequest_OP_COMMIT:
 		return callerOf(m).IsStandalone()
+	case peerpb.KafkaGroupRequest_OP_TXN_STEP:
+		return kafkatxn.Step(m.Step) == kafkatxn.Begin
+	case peerpb.KafkaGroupRequest_OP_BEAT:
+		return m.Generation == kafkagroup.JoinEpoch
 	}
 	return false
 }
 
 // Precheck returns the response to a request that no group would accept, and otherwise nil.
 func Precheck(m *peerpb.KafkaGroupRequest) *peerpb.KafkaGroupResponse {
-	if m.Op == peerpb.KafkaGroupRequest_OP_JOIN {
-		if err := new(joinOf(m)).Check(); err != nil {
-			return rejectionOf(err)
-		}
+	var err error
+	switch m.Op {
+	case peerpb.KafkaGroupRequest_OP_JOIN:
+		err = new(joinOf(m)).Check()
+	case peerpb.KafkaGroupRequest_OP_BEAT:
+		err = new(beatOf(m)).Check()
+	}
+	if err != nil {
+		return rejectionOf(err)
 	}
 	return nil
 }
@@ -178,6 +194,8 @@ func (svc *Service) Scan(ctx context.Context, prefix []byte, wanted func(key []b
 // Summary is a group in a listing.
 type Summary struct {
 	Name, State, ProtocolType string
+	// BrokerAssigns is set for a group of the consumer protocol.
+	BrokerAssigns bool
 	// Scope lists the names on which a client needs a permission in order to see the group.
 	Scope []string
 }
@@ -190,7 +208,7 @@ func (svc *Service) List(ctx context.Context, tenant string, wanted func(name st
 	}, func(g *Stored) error {
 		s := Summary{Name: g.Name, State: "Unknown", Scope: []string{statestore.KafkaGroups}}
 		if g.Err == nil {
-			s.State, s.Scope = g.State.Phase().String(), svc.scopeOf(g.State)
+			s.State, s.Scope, s.BrokerAssigns = g.State.Phase().String(), svc.scopeOf(g.State), g.State.BrokerAssigns()
 			s.ProtocolType, _ = g.State.Protocol()
 		}
 		list = append(list, s)
@@ -203,7 +221,7 @@ func (svc *Service) List(ctx context.Context, tenant string, wanted func(name st
 // statestore.KafkaGroups stands for them.
 func (svc *Service) scopeOf(s *kafkagroup.State) []string {
 	names := s.Subscriptions()
-	for _, t := range s.Offsets() {
+	for _, t := range s.OffsetTopics() {
 		if !svc.b.Deleted(t.ID) {
 			names = append(names, t.Name)
 		}
@@ -229,7 +247,7 @@ func formerScopeOf(s *kafkagroup.State, identity string) (names []string) {
 		return nil
 	}
 	subscribed := s.Subscriptions()
-	for _, t := range s.Offsets() {
+	for _, t := range s.OffsetTopics() {
 		if _, ok := slices.BinarySearch(subscribed, t.Name); !ok {
 			names = append(names, t.Name)
 		}
@@ -256,7 +274,7 @@ func (svc *Service) Holds(ctx context.Context, topic ident.TopicID) (list []curs
 }
 
 // Sweep sends a prune request through send for each group that has expired offsets, offsets of deleted topics or nothing at
-// all. It also does so for groups with members, because their sessions expire only while the group is loaded.
+// all. It also does so for groups with members or open transactions, because their timers run only while the group is loaded.
 func (svc *Service) Sweep(ctx context.Context, send func(*peerpb.KafkaGroupRequest) error) error {
 	var last error
 	err := svc.Scan(ctx, []byte{statestore.KafkaGroupKind}, nil, func(g *Stored) error {
@@ -280,7 +298,7 @@ func (svc *Service) Sweep(ctx context.Context, send func(*peerpb.KafkaGroupReque
 }
 
 func topicIDs(s *kafkagroup.State) (ids []ident.TopicID) {
-	for _, t := range s.Offsets() {
+	for _, t := range s.OffsetTopics() {
 		ids = append(ids, t.ID)
 	}
 	return ids

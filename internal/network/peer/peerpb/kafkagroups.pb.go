@@ -47,6 +47,14 @@ const (
 	KafkaGroupRequest_OP_DELETE   KafkaGroupRequest_Op = 10
 	// Drops expired offsets and those of deleted topics, and deletes the group if it is unused.
 	KafkaGroupRequest_OP_PRUNE KafkaGroupRequest_Op = 11
+	// The remaining operations require level 10. A begin or a marker uses txn and step.
+	KafkaGroupRequest_OP_TXN_STEP KafkaGroupRequest_Op = 12
+	// Uses topics, ticket, and the name, producer and epoch of txn.
+	KafkaGroupRequest_OP_TXN_COMMIT KafkaGroupRequest_Op = 13
+	// A heartbeat of the consumer protocol. Uses beat and ticket, and generation as the member's epoch.
+	KafkaGroupRequest_OP_BEAT KafkaGroupRequest_Op = 14
+	// Uses the pattern and the matches of beat.
+	KafkaGroupRequest_OP_MATCH KafkaGroupRequest_Op = 15
 )
 
 // Enum value maps for KafkaGroupRequest_Op.
@@ -64,6 +72,10 @@ var (
 		9:  "OP_DESCRIBE",
 		10: "OP_DELETE",
 		11: "OP_PRUNE",
+		12: "OP_TXN_STEP",
+		13: "OP_TXN_COMMIT",
+		14: "OP_BEAT",
+		15: "OP_MATCH",
 	}
 	KafkaGroupRequest_Op_value = map[string]int32{
 		"OP_UNSPECIFIED":    0,
@@ -78,6 +90,10 @@ var (
 		"OP_DESCRIBE":       9,
 		"OP_DELETE":         10,
 		"OP_PRUNE":          11,
+		"OP_TXN_STEP":       12,
+		"OP_TXN_COMMIT":     13,
+		"OP_BEAT":           14,
+		"OP_MATCH":          15,
 	}
 )
 
@@ -178,8 +194,16 @@ type KafkaGroupRequest struct {
 	Members      []*KafkaMember            `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"`
 	Topics       []*KafkaOffsets           `protobuf:"bytes,13,rep,name=topics,proto3" json:"topics,omitempty"`
 	// When the client's connection was opened, in microseconds of cluster time, and the number of the commit on it.
-	Connected     int64  `protobuf:"varint,14,opt,name=connected,proto3" json:"connected,omitempty"`
-	Sequence      uint64 `protobuf:"varint,15,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Connected int64     `protobuf:"varint,14,opt,name=connected,proto3" json:"connected,omitempty"`
+	Sequence  uint64    `protobuf:"varint,15,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Txn       *KafkaTxn `protobuf:"bytes,16,opt,name=txn,proto3" json:"txn,omitempty"`
+	// A kafkatxn.Step.
+	Step uint32 `protobuf:"varint,17,opt,name=step,proto3" json:"step,omitempty"`
+	// The last ticket that the client's connection has received for this producer or member.
+	Ticket uint64 `protobuf:"varint,18,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// Makes a fetch report the partitions that have pending offsets.
+	Stable        bool       `protobuf:"varint,19,opt,name=stable,proto3" json:"stable,omitempty"`
+	Beat          *KafkaBeat `protobuf:"bytes,20,opt,name=beat,proto3" json:"beat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -319,6 +343,300 @@ func (x *KafkaGroupRequest) GetSequence() uint64 {
 	return 0
 }
 
+func (x *KafkaGroupRequest) GetTxn() *KafkaTxn {
+	if x != nil {
+		return x.Txn
+	}
+	return nil
+}
+
+func (x *KafkaGroupRequest) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *KafkaGroupRequest) GetTicket() uint64 {
+	if x != nil {
+		return x.Ticket
+	}
+	return 0
+}
+
+func (x *KafkaGroupRequest) GetStable() bool {
+	if x != nil {
+		return x.Stable
+	}
+	return false
+}
+
+func (x *KafkaGroupRequest) GetBeat() *KafkaBeat {
+	if x != nil {
+		return x.Beat
+	}
+	return nil
+}
+
+// KafkaBeat is what a member of the consumer protocol states about itself. An absent field is unchanged.
+type KafkaBeat struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	ClientId string                 `protobuf:"bytes,1,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	Host     string                 `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// Negative if it is absent.
+	RebalanceTimeoutMs int32            `protobuf:"varint,3,opt,name=rebalance_timeout_ms,json=rebalanceTimeoutMs,proto3" json:"rebalance_timeout_ms,omitempty"`
+	Rack               *string          `protobuf:"bytes,4,opt,name=rack,proto3,oneof" json:"rack,omitempty"`
+	Assignor           *string          `protobuf:"bytes,5,opt,name=assignor,proto3,oneof" json:"assignor,omitempty"`
+	Named              *KafkaTopicNames `protobuf:"bytes,6,opt,name=named,proto3" json:"named,omitempty"`
+	Pattern            *string          `protobuf:"bytes,7,opt,name=pattern,proto3,oneof" json:"pattern,omitempty"`
+	// The topics that match pattern, and that the member may consume.
+	Matches       []string         `protobuf:"bytes,8,rep,name=matches,proto3" json:"matches,omitempty"`
+	Owned         *KafkaAssignment `protobuf:"bytes,9,opt,name=owned,proto3" json:"owned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaBeat) Reset() {
+	*x = KafkaBeat{}
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaBeat) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaBeat) ProtoMessage() {}
+
+func (x *KafkaBeat) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaBeat.ProtoReflect.Descriptor instead.
+func (*KafkaBeat) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *KafkaBeat) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *KafkaBeat) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *KafkaBeat) GetRebalanceTimeoutMs() int32 {
+	if x != nil {
+		return x.RebalanceTimeoutMs
+	}
+	return 0
+}
+
+func (x *KafkaBeat) GetRack() string {
+	if x != nil && x.Rack != nil {
+		return *x.Rack
+	}
+	return ""
+}
+
+func (x *KafkaBeat) GetAssignor() string {
+	if x != nil && x.Assignor != nil {
+		return *x.Assignor
+	}
+	return ""
+}
+
+func (x *KafkaBeat) GetNamed() *KafkaTopicNames {
+	if x != nil {
+		return x.Named
+	}
+	return nil
+}
+
+func (x *KafkaBeat) GetPattern() string {
+	if x != nil && x.Pattern != nil {
+		return *x.Pattern
+	}
+	return ""
+}
+
+func (x *KafkaBeat) GetMatches() []string {
+	if x != nil {
+		return x.Matches
+	}
+	return nil
+}
+
+func (x *KafkaBeat) GetOwned() *KafkaAssignment {
+	if x != nil {
+		return x.Owned
+	}
+	return nil
+}
+
+type KafkaTopicNames struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaTopicNames) Reset() {
+	*x = KafkaTopicNames{}
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaTopicNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaTopicNames) ProtoMessage() {}
+
+func (x *KafkaTopicNames) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaTopicNames.ProtoReflect.Descriptor instead.
+func (*KafkaTopicNames) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *KafkaTopicNames) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+type KafkaAssignment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topics        []*KafkaAssignedTopic  `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaAssignment) Reset() {
+	*x = KafkaAssignment{}
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaAssignment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaAssignment) ProtoMessage() {}
+
+func (x *KafkaAssignment) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaAssignment.ProtoReflect.Descriptor instead.
+func (*KafkaAssignment) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *KafkaAssignment) GetTopics() []*KafkaAssignedTopic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+type KafkaAssignedTopic struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Partitions    []int32                `protobuf:"varint,3,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaAssignedTopic) Reset() {
+	*x = KafkaAssignedTopic{}
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaAssignedTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaAssignedTopic) ProtoMessage() {}
+
+func (x *KafkaAssignedTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaAssignedTopic.ProtoReflect.Descriptor instead.
+func (*KafkaAssignedTopic) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *KafkaAssignedTopic) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *KafkaAssignedTopic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KafkaAssignedTopic) GetPartitions() []int32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
 type KafkaJoin struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	ClientId           string                 `protobuf:"bytes,1,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
@@ -334,7 +652,7 @@ type KafkaJoin struct {
 
 func (x *KafkaJoin) Reset() {
 	*x = KafkaJoin{}
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[1]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -346,7 +664,7 @@ func (x *KafkaJoin) String() string {
 func (*KafkaJoin) ProtoMessage() {}
 
 func (x *KafkaJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[1]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -359,7 +677,7 @@ func (x *KafkaJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaJoin.ProtoReflect.Descriptor instead.
 func (*KafkaJoin) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{1}
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *KafkaJoin) GetClientId() string {
@@ -414,7 +732,7 @@ type KafkaProtocol struct {
 
 func (x *KafkaProtocol) Reset() {
 	*x = KafkaProtocol{}
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[2]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +744,7 @@ func (x *KafkaProtocol) String() string {
 func (*KafkaProtocol) ProtoMessage() {}
 
 func (x *KafkaProtocol) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[2]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +757,7 @@ func (x *KafkaProtocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaProtocol.ProtoReflect.Descriptor instead.
 func (*KafkaProtocol) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{2}
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *KafkaProtocol) GetName() string {
@@ -457,20 +775,27 @@ func (x *KafkaProtocol) GetMetadata() []byte {
 }
 
 type KafkaMember struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Instance      string                 `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
-	ClientId      string                 `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`
-	Metadata      []byte                 `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	Assignment    []byte                 `protobuf:"bytes,6,opt,name=assignment,proto3" json:"assignment,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Instance   string                 `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
+	ClientId   string                 `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	Host       string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`
+	Metadata   []byte                 `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Assignment []byte                 `protobuf:"bytes,6,opt,name=assignment,proto3" json:"assignment,omitempty"`
+	// The remaining fields describe a member of the consumer protocol.
+	Epoch         int32            `protobuf:"varint,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Rack          string           `protobuf:"bytes,8,opt,name=rack,proto3" json:"rack,omitempty"`
+	Named         []string         `protobuf:"bytes,9,rep,name=named,proto3" json:"named,omitempty"`
+	Pattern       string           `protobuf:"bytes,10,opt,name=pattern,proto3" json:"pattern,omitempty"`
+	Assigned      *KafkaAssignment `protobuf:"bytes,11,opt,name=assigned,proto3" json:"assigned,omitempty"`
+	Target        *KafkaAssignment `protobuf:"bytes,12,opt,name=target,proto3" json:"target,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KafkaMember) Reset() {
 	*x = KafkaMember{}
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[3]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +807,7 @@ func (x *KafkaMember) String() string {
 func (*KafkaMember) ProtoMessage() {}
 
 func (x *KafkaMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[3]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +820,7 @@ func (x *KafkaMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaMember.ProtoReflect.Descriptor instead.
 func (*KafkaMember) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{3}
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *KafkaMember) GetId() string {
@@ -540,6 +865,48 @@ func (x *KafkaMember) GetAssignment() []byte {
 	return nil
 }
 
+func (x *KafkaMember) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *KafkaMember) GetRack() string {
+	if x != nil {
+		return x.Rack
+	}
+	return ""
+}
+
+func (x *KafkaMember) GetNamed() []string {
+	if x != nil {
+		return x.Named
+	}
+	return nil
+}
+
+func (x *KafkaMember) GetPattern() string {
+	if x != nil {
+		return x.Pattern
+	}
+	return ""
+}
+
+func (x *KafkaMember) GetAssigned() *KafkaAssignment {
+	if x != nil {
+		return x.Assigned
+	}
+	return nil
+}
+
+func (x *KafkaMember) GetTarget() *KafkaAssignment {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
 type KafkaOffsets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -551,7 +918,7 @@ type KafkaOffsets struct {
 
 func (x *KafkaOffsets) Reset() {
 	*x = KafkaOffsets{}
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[4]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -563,7 +930,7 @@ func (x *KafkaOffsets) String() string {
 func (*KafkaOffsets) ProtoMessage() {}
 
 func (x *KafkaOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[4]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -576,7 +943,7 @@ func (x *KafkaOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaOffsets.ProtoReflect.Descriptor instead.
 func (*KafkaOffsets) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{4}
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *KafkaOffsets) GetId() []byte {
@@ -601,17 +968,19 @@ func (x *KafkaOffsets) GetOffsets() []*KafkaOffset {
 }
 
 type KafkaOffset struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Partition     int32                  `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Offset        int64                  `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
-	Metadata      []byte                 `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition int32                  `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Offset    int64                  `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Metadata  []byte                 `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// Set in place of the offset if a stable fetch must wait for a transaction.
+	Unstable      bool `protobuf:"varint,4,opt,name=unstable,proto3" json:"unstable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KafkaOffset) Reset() {
 	*x = KafkaOffset{}
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[5]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +992,7 @@ func (x *KafkaOffset) String() string {
 func (*KafkaOffset) ProtoMessage() {}
 
 func (x *KafkaOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[5]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +1005,7 @@ func (x *KafkaOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaOffset.ProtoReflect.Descriptor instead.
 func (*KafkaOffset) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{5}
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *KafkaOffset) GetPartition() int32 {
@@ -658,6 +1027,13 @@ func (x *KafkaOffset) GetMetadata() []byte {
 		return x.Metadata
 	}
 	return nil
+}
+
+func (x *KafkaOffset) GetUnstable() bool {
+	if x != nil {
+		return x.Unstable
+	}
+	return false
 }
 
 type KafkaGroupResponse struct {
@@ -683,14 +1059,21 @@ type KafkaGroupResponse struct {
 	// Level 10: the part of scope in which the sender's identity has committed the offsets, and which no member reads.
 	FormerScope []string `protobuf:"bytes,14,rep,name=former_scope,json=formerScope,proto3" json:"former_scope,omitempty"`
 	// Level 10: the topics in which a commit from outside the group has reset the offsets.
-	ResetTopics   []string `protobuf:"bytes,15,rep,name=reset_topics,json=resetTopics,proto3" json:"reset_topics,omitempty"`
+	ResetTopics []string `protobuf:"bytes,15,rep,name=reset_topics,json=resetTopics,proto3" json:"reset_topics,omitempty"`
+	// The remaining fields require level 10. A summary lists the transactions that have pending offsets.
+	Txns []*KafkaTxn `protobuf:"bytes,16,rep,name=txns,proto3" json:"txns,omitempty"`
+	// The ticket for the connection's next request. A rejection may have one too.
+	Ticket uint64 `protobuf:"varint,17,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// Set if the group's last members have used the consumer protocol.
+	BrokerAssigns bool             `protobuf:"varint,18,opt,name=broker_assigns,json=brokerAssigns,proto3" json:"broker_assigns,omitempty"`
+	Beat          *KafkaBeatResult `protobuf:"bytes,19,opt,name=beat,proto3" json:"beat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KafkaGroupResponse) Reset() {
 	*x = KafkaGroupResponse{}
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[6]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +1085,7 @@ func (x *KafkaGroupResponse) String() string {
 func (*KafkaGroupResponse) ProtoMessage() {}
 
 func (x *KafkaGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[6]
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +1098,7 @@ func (x *KafkaGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaGroupResponse.ProtoReflect.Descriptor instead.
 func (*KafkaGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{6}
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *KafkaGroupResponse) GetCode() int32 {
@@ -823,11 +1206,109 @@ func (x *KafkaGroupResponse) GetResetTopics() []string {
 	return nil
 }
 
+func (x *KafkaGroupResponse) GetTxns() []*KafkaTxn {
+	if x != nil {
+		return x.Txns
+	}
+	return nil
+}
+
+func (x *KafkaGroupResponse) GetTicket() uint64 {
+	if x != nil {
+		return x.Ticket
+	}
+	return 0
+}
+
+func (x *KafkaGroupResponse) GetBrokerAssigns() bool {
+	if x != nil {
+		return x.BrokerAssigns
+	}
+	return false
+}
+
+func (x *KafkaGroupResponse) GetBeat() *KafkaBeatResult {
+	if x != nil {
+		return x.Beat
+	}
+	return nil
+}
+
+type KafkaBeatResult struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Epoch      int32                  `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	IntervalMs int32                  `protobuf:"varint,2,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"`
+	// Absent if the member knows it.
+	Assigned *KafkaAssignment `protobuf:"bytes,3,opt,name=assigned,proto3" json:"assigned,omitempty"`
+	// The member's pattern, if the sender should match it against the topics again.
+	Rematch       string `protobuf:"bytes,4,opt,name=rematch,proto3" json:"rematch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaBeatResult) Reset() {
+	*x = KafkaBeatResult{}
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaBeatResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaBeatResult) ProtoMessage() {}
+
+func (x *KafkaBeatResult) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_kafkagroups_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaBeatResult.ProtoReflect.Descriptor instead.
+func (*KafkaBeatResult) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_kafkagroups_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *KafkaBeatResult) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *KafkaBeatResult) GetIntervalMs() int32 {
+	if x != nil {
+		return x.IntervalMs
+	}
+	return 0
+}
+
+func (x *KafkaBeatResult) GetAssigned() *KafkaAssignment {
+	if x != nil {
+		return x.Assigned
+	}
+	return nil
+}
+
+func (x *KafkaBeatResult) GetRematch() string {
+	if x != nil {
+		return x.Rematch
+	}
+	return ""
+}
+
 var File_quire_peer_v1_kafkagroups_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_kafkagroups_proto_rawDesc = "" +
 	"\n" +
-	"\x1fquire/peer/v1/kafkagroups.proto\x12\rquire.peer.v1\"\xdc\x06\n" +
+	"\x1fquire/peer/v1/kafkagroups.proto\x12\rquire.peer.v1\x1a\x1cquire/peer/v1/kafkatxn.proto\"\xb8\b\n" +
 	"\x11KafkaGroupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x123\n" +
@@ -846,7 +1327,12 @@ const file_quire_peer_v1_kafkagroups_proto_rawDesc = "" +
 	"\amembers\x18\f \x03(\v2\x1a.quire.peer.v1.KafkaMemberR\amembers\x123\n" +
 	"\x06topics\x18\r \x03(\v2\x1b.quire.peer.v1.KafkaOffsetsR\x06topics\x12\x1c\n" +
 	"\tconnected\x18\x0e \x01(\x03R\tconnected\x12\x1a\n" +
-	"\bsequence\x18\x0f \x01(\x04R\bsequence\"\xce\x01\n" +
+	"\bsequence\x18\x0f \x01(\x04R\bsequence\x12)\n" +
+	"\x03txn\x18\x10 \x01(\v2\x17.quire.peer.v1.KafkaTxnR\x03txn\x12\x12\n" +
+	"\x04step\x18\x11 \x01(\rR\x04step\x12\x16\n" +
+	"\x06ticket\x18\x12 \x01(\x04R\x06ticket\x12\x16\n" +
+	"\x06stable\x18\x13 \x01(\bR\x06stable\x12,\n" +
+	"\x04beat\x18\x14 \x01(\v2\x18.quire.peer.v1.KafkaBeatR\x04beat\"\x8d\x02\n" +
 	"\x02Op\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aOP_JOIN\x10\x01\x12\v\n" +
@@ -860,11 +1346,39 @@ const file_quire_peer_v1_kafkagroups_proto_rawDesc = "" +
 	"\vOP_DESCRIBE\x10\t\x12\r\n" +
 	"\tOP_DELETE\x10\n" +
 	"\x12\f\n" +
-	"\bOP_PRUNE\x10\v\"K\n" +
+	"\bOP_PRUNE\x10\v\x12\x0f\n" +
+	"\vOP_TXN_STEP\x10\f\x12\x11\n" +
+	"\rOP_TXN_COMMIT\x10\r\x12\v\n" +
+	"\aOP_BEAT\x10\x0e\x12\f\n" +
+	"\bOP_MATCH\x10\x0f\"K\n" +
 	"\aArrival\x12\x17\n" +
 	"\x13ARRIVAL_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eARRIVAL_DIRECT\x10\x01\x12\x13\n" +
-	"\x0fARRIVAL_INVITED\x10\x02\"\xf0\x01\n" +
+	"\x0fARRIVAL_INVITED\x10\x02\"\xef\x02\n" +
+	"\tKafkaBeat\x12\x1b\n" +
+	"\tclient_id\x18\x01 \x01(\tR\bclientId\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x120\n" +
+	"\x14rebalance_timeout_ms\x18\x03 \x01(\x05R\x12rebalanceTimeoutMs\x12\x17\n" +
+	"\x04rack\x18\x04 \x01(\tH\x00R\x04rack\x88\x01\x01\x12\x1f\n" +
+	"\bassignor\x18\x05 \x01(\tH\x01R\bassignor\x88\x01\x01\x124\n" +
+	"\x05named\x18\x06 \x01(\v2\x1e.quire.peer.v1.KafkaTopicNamesR\x05named\x12\x1d\n" +
+	"\apattern\x18\a \x01(\tH\x02R\apattern\x88\x01\x01\x12\x18\n" +
+	"\amatches\x18\b \x03(\tR\amatches\x124\n" +
+	"\x05owned\x18\t \x01(\v2\x1e.quire.peer.v1.KafkaAssignmentR\x05ownedB\a\n" +
+	"\x05_rackB\v\n" +
+	"\t_assignorB\n" +
+	"\n" +
+	"\b_pattern\"'\n" +
+	"\x0fKafkaTopicNames\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"L\n" +
+	"\x0fKafkaAssignment\x129\n" +
+	"\x06topics\x18\x01 \x03(\v2!.quire.peer.v1.KafkaAssignedTopicR\x06topics\"X\n" +
+	"\x12KafkaAssignedTopic\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x03 \x03(\x05R\n" +
+	"partitions\"\xf0\x01\n" +
 	"\tKafkaJoin\x12\x1b\n" +
 	"\tclient_id\x18\x01 \x01(\tR\bclientId\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12,\n" +
@@ -874,7 +1388,7 @@ const file_quire_peer_v1_kafkagroups_proto_rawDesc = "" +
 	"\x06topics\x18\x06 \x03(\tR\x06topics\"?\n" +
 	"\rKafkaProtocol\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\bmetadata\x18\x02 \x01(\fR\bmetadata\"\xa6\x01\n" +
+	"\bmetadata\x18\x02 \x01(\fR\bmetadata\"\xf4\x02\n" +
 	"\vKafkaMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12\x1b\n" +
@@ -883,15 +1397,23 @@ const file_quire_peer_v1_kafkagroups_proto_rawDesc = "" +
 	"\bmetadata\x18\x05 \x01(\fR\bmetadata\x12\x1e\n" +
 	"\n" +
 	"assignment\x18\x06 \x01(\fR\n" +
-	"assignment\"h\n" +
+	"assignment\x12\x14\n" +
+	"\x05epoch\x18\a \x01(\x05R\x05epoch\x12\x12\n" +
+	"\x04rack\x18\b \x01(\tR\x04rack\x12\x14\n" +
+	"\x05named\x18\t \x03(\tR\x05named\x12\x18\n" +
+	"\apattern\x18\n" +
+	" \x01(\tR\apattern\x12:\n" +
+	"\bassigned\x18\v \x01(\v2\x1e.quire.peer.v1.KafkaAssignmentR\bassigned\x126\n" +
+	"\x06target\x18\f \x01(\v2\x1e.quire.peer.v1.KafkaAssignmentR\x06target\"h\n" +
 	"\fKafkaOffsets\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
-	"\aoffsets\x18\x03 \x03(\v2\x1a.quire.peer.v1.KafkaOffsetR\aoffsets\"_\n" +
+	"\aoffsets\x18\x03 \x03(\v2\x1a.quire.peer.v1.KafkaOffsetR\aoffsets\"{\n" +
 	"\vKafkaOffset\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1a\n" +
-	"\bmetadata\x18\x03 \x01(\fR\bmetadata\"\xe6\x03\n" +
+	"\bmetadata\x18\x03 \x01(\fR\bmetadata\x12\x1a\n" +
+	"\bunstable\x18\x04 \x01(\bR\bunstable\"\x86\x05\n" +
 	"\x12KafkaGroupResponse\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
@@ -912,7 +1434,17 @@ const file_quire_peer_v1_kafkagroups_proto_rawDesc = "" +
 	"\x06topics\x18\f \x03(\v2\x1b.quire.peer.v1.KafkaOffsetsR\x06topics\x12\x14\n" +
 	"\x05scope\x18\r \x03(\tR\x05scope\x12!\n" +
 	"\fformer_scope\x18\x0e \x03(\tR\vformerScope\x12!\n" +
-	"\freset_topics\x18\x0f \x03(\tR\vresetTopicsB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
+	"\freset_topics\x18\x0f \x03(\tR\vresetTopics\x12+\n" +
+	"\x04txns\x18\x10 \x03(\v2\x17.quire.peer.v1.KafkaTxnR\x04txns\x12\x16\n" +
+	"\x06ticket\x18\x11 \x01(\x04R\x06ticket\x12%\n" +
+	"\x0ebroker_assigns\x18\x12 \x01(\bR\rbrokerAssigns\x122\n" +
+	"\x04beat\x18\x13 \x01(\v2\x1e.quire.peer.v1.KafkaBeatResultR\x04beat\"\x9e\x01\n" +
+	"\x0fKafkaBeatResult\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x05R\x05epoch\x12\x1f\n" +
+	"\vinterval_ms\x18\x02 \x01(\x05R\n" +
+	"intervalMs\x12:\n" +
+	"\bassigned\x18\x03 \x01(\v2\x1e.quire.peer.v1.KafkaAssignmentR\bassigned\x12\x18\n" +
+	"\arematch\x18\x04 \x01(\tR\arematchB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
 
 var (
 	file_quire_peer_v1_kafkagroups_proto_rawDescOnce sync.Once
@@ -927,33 +1459,49 @@ func file_quire_peer_v1_kafkagroups_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_peer_v1_kafkagroups_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quire_peer_v1_kafkagroups_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_quire_peer_v1_kafkagroups_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_quire_peer_v1_kafkagroups_proto_goTypes = []any{
 	(KafkaGroupRequest_Op)(0),      // 0: quire.peer.v1.KafkaGroupRequest.Op
 	(KafkaGroupRequest_Arrival)(0), // 1: quire.peer.v1.KafkaGroupRequest.Arrival
 	(*KafkaGroupRequest)(nil),      // 2: quire.peer.v1.KafkaGroupRequest
-	(*KafkaJoin)(nil),              // 3: quire.peer.v1.KafkaJoin
-	(*KafkaProtocol)(nil),          // 4: quire.peer.v1.KafkaProtocol
-	(*KafkaMember)(nil),            // 5: quire.peer.v1.KafkaMember
-	(*KafkaOffsets)(nil),           // 6: quire.peer.v1.KafkaOffsets
-	(*KafkaOffset)(nil),            // 7: quire.peer.v1.KafkaOffset
-	(*KafkaGroupResponse)(nil),     // 8: quire.peer.v1.KafkaGroupResponse
+	(*KafkaBeat)(nil),              // 3: quire.peer.v1.KafkaBeat
+	(*KafkaTopicNames)(nil),        // 4: quire.peer.v1.KafkaTopicNames
+	(*KafkaAssignment)(nil),        // 5: quire.peer.v1.KafkaAssignment
+	(*KafkaAssignedTopic)(nil),     // 6: quire.peer.v1.KafkaAssignedTopic
+	(*KafkaJoin)(nil),              // 7: quire.peer.v1.KafkaJoin
+	(*KafkaProtocol)(nil),          // 8: quire.peer.v1.KafkaProtocol
+	(*KafkaMember)(nil),            // 9: quire.peer.v1.KafkaMember
+	(*KafkaOffsets)(nil),           // 10: quire.peer.v1.KafkaOffsets
+	(*KafkaOffset)(nil),            // 11: quire.peer.v1.KafkaOffset
+	(*KafkaGroupResponse)(nil),     // 12: quire.peer.v1.KafkaGroupResponse
+	(*KafkaBeatResult)(nil),        // 13: quire.peer.v1.KafkaBeatResult
+	(*KafkaTxn)(nil),               // 14: quire.peer.v1.KafkaTxn
 }
 var file_quire_peer_v1_kafkagroups_proto_depIdxs = []int32{
-	0, // 0: quire.peer.v1.KafkaGroupRequest.op:type_name -> quire.peer.v1.KafkaGroupRequest.Op
-	3, // 1: quire.peer.v1.KafkaGroupRequest.join:type_name -> quire.peer.v1.KafkaJoin
-	1, // 2: quire.peer.v1.KafkaGroupRequest.arrival:type_name -> quire.peer.v1.KafkaGroupRequest.Arrival
-	5, // 3: quire.peer.v1.KafkaGroupRequest.members:type_name -> quire.peer.v1.KafkaMember
-	6, // 4: quire.peer.v1.KafkaGroupRequest.topics:type_name -> quire.peer.v1.KafkaOffsets
-	4, // 5: quire.peer.v1.KafkaJoin.protocols:type_name -> quire.peer.v1.KafkaProtocol
-	7, // 6: quire.peer.v1.KafkaOffsets.offsets:type_name -> quire.peer.v1.KafkaOffset
-	5, // 7: quire.peer.v1.KafkaGroupResponse.members:type_name -> quire.peer.v1.KafkaMember
-	6, // 8: quire.peer.v1.KafkaGroupResponse.topics:type_name -> quire.peer.v1.KafkaOffsets
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	0,  // 0: quire.peer.v1.KafkaGroupRequest.op:type_name -> quire.peer.v1.KafkaGroupRequest.Op
+	7,  // 1: quire.peer.v1.KafkaGroupRequest.join:type_name -> quire.peer.v1.KafkaJoin
+	1,  // 2: quire.peer.v1.KafkaGroupRequest.arrival:type_name -> quire.peer.v1.KafkaGroupRequest.Arrival
+	9,  // 3: quire.peer.v1.KafkaGroupRequest.members:type_name -> quire.peer.v1.KafkaMember
+	10, // 4: quire.peer.v1.KafkaGroupRequest.topics:type_name -> quire.peer.v1.KafkaOffsets
+	14, // 5: quire.peer.v1.KafkaGroupRequest.txn:type_name -> quire.peer.v1.KafkaTxn
+	3,  // 6: quire.peer.v1.KafkaGroupRequest.beat:type_name -> quire.peer.v1.KafkaBeat
+	4,  // 7: quire.peer.v1.KafkaBeat.named:type_name -> quire.peer.v1.KafkaTopicNames
+	5,  // 8: quire.peer.v1.KafkaBeat.owned:type_name -> quire.peer.v1.KafkaAssignment
+	6,  // 9: quire.peer.v1.KafkaAssignment.topics:type_name -> quire.peer.v1.KafkaAssignedTopic
+	8,  // 10: quire.peer.v1.KafkaJoin.protocols:type_name -> quire.peer.v1.KafkaProtocol
+	5,  // 11: quire.peer.v1.KafkaMember.assigned:type_name -> quire.peer.v1.KafkaAssignment
+	5,  // 12: quire.peer.v1.KafkaMember.target:type_name -> quire.peer.v1.KafkaAssignment
+	11, // 13: quire.peer.v1.KafkaOffsets.offsets:type_name -> quire.peer.v1.KafkaOffset
+	9,  // 14: quire.peer.v1.KafkaGroupResponse.members:type_name -> quire.peer.v1.KafkaMember
+	10, // 15: quire.peer.v1.KafkaGroupResponse.topics:type_name -> quire.peer.v1.KafkaOffsets
+	14, // 16: quire.peer.v1.KafkaGroupResponse.txns:type_name -> quire.peer.v1.KafkaTxn
+	13, // 17: quire.peer.v1.KafkaGroupResponse.beat:type_name -> quire.peer.v1.KafkaBeatResult
+	5,  // 18: quire.peer.v1.KafkaBeatResult.assigned:type_name -> quire.peer.v1.KafkaAssignment
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_quire_peer_v1_kafkagroups_proto_init() }
@@ -961,13 +1509,15 @@ func file_quire_peer_v1_kafkagroups_proto_init() {
 	if File_quire_peer_v1_kafkagroups_proto != nil {
 		return
 	}
+	file_quire_peer_v1_kafkatxn_proto_init()
+	file_quire_peer_v1_kafkagroups_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_peer_v1_kafkagroups_proto_rawDesc), len(file_quire_peer_v1_kafkagroups_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   7,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
