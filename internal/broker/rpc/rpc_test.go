@@ -64,7 +64,7 @@ func TestMethodsKeepTheirNumbers(t *testing.T) {
 		ReadKey.Number, ScanKeys.Number, Compact.Number, Coordinate.Number, typeCancel, MissingSegments.Number, WriteKeys.Number,
 		ReadKeys.Number, RefreshTopic.Number, Usage.Number, ListClients.Number, CloseClient.Number, Deliver.Number, WrittenTopics.Number,
 		EraseStep.Number, HoldAppends.Number, ReleaseAppends.Number, RedisTxn.Number, RecallSessions.Number, EndClaims.Number,
-		CopyReplacement.Number, ErasureReport.Number, Stopped.Number,
+		CopyReplacement.Number, ErasureReport.Number, Stopped.Number, PartitionStep.Number, PartitionTxns.Number,
 	} {
 		if int(got) != i+1 {
 			t.Errorf("message %d has the number %d", i+1, got)

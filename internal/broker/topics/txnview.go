@@ -31,6 +31,11 @@ type knownView struct {
 	timeline uint64
 }
 
+// precedes reports whether a view has seen more of the log than k, or has forgotten more spans.
+func (k *knownView) precedes(v *kafkatxn.View, at leader.Position) bool {
+	return k.at.Before(at) || k.at == at && v.Spans.Len() < k.Spans.Len()
+}
+
 // TxnView returns the known view of the partition to which a range belongs, or nil. used is false if the topic has had no Kafka
 // transaction, as far as this broker knows. The view is valid for every catalog entry that the topic returns after the call.
 func (t *Topic) TxnView(cr *catalog.Range) (v *kafkatxn.View, used bool) {
@@ -93,7 +98,7 @@ func (x *rangeView) updateFromLeader() (changed bool) {
 func (x *rangeView) advance(v *kafkatxn.View, at leader.Position) bool {
 	for timeline := x.r.b.Timeline(); ; {
 		old := x.known.Load()
-		if old != nil && old.timeline == timeline && (at.Before(old.at) || at == old.at && v.Removals <= old.Removals) {
+		if old != nil && old.timeline == timeline && !old.precedes(v, at) {
 			return false
 		}
 		if x.known.CompareAndSwap(old, &knownView{*v, at, timeline}) {
@@ -162,7 +167,7 @@ func (x *rangeView) prune(info *catalog.Topic) {
 	}
 	gone, removals := leader.RemovedSpans(info, x.r.id)
 	if removals != x.pruned && slices.ContainsFunc(k.Spans.All(), gone) {
-		x.advance(&kafkatxn.View{End: k.End, Stable: k.Stable, Spans: k.Spans.Without(gone), Removals: removals}, k.at)
+		x.advance(&kafkatxn.View{End: k.End, Stable: k.Stable, Spans: k.Spans.Without(gone), Removals: max(removals, k.Removals)}, k.at)
 	}
 	x.pruned = removals
 }

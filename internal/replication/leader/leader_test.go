@@ -106,7 +106,7 @@ func (l fakeLog) Append(at ident.Timestamp, token uint64, b []byte) error {
 	batch.Stamp{Epoch: 1, Base: w.tail.End, Chain: w.tail.Chain, AppendTime: at}.Apply(b)
 	h, err := batch.ParseHeader(b)
 	w.appended = append(w.appended, quorum.Result{Token: token, Base: h.Base})
-	w.tail = quorum.Tail{End: h.End(), Bytes: w.tail.Bytes + uint64(len(b)), Chain: batch.NextChain(b), LastTime: at}
+	w.tail = quorum.Tail{End: h.End(), Users: w.tail.Users + h.UserRecords(), Bytes: w.tail.Bytes + uint64(len(b)), Chain: batch.NextChain(b), LastTime: at}
 	w.batches = append(w.batches, b)
 	return err
 }

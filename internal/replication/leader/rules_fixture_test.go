@@ -218,7 +218,8 @@ func (l ruleLog) Epoch() ident.Epoch { return l.epoch }
 func (l ruleLog) Committed() (catalog.OpenSegment, quorum.Tail, bool) {
 	tail := l.tail
 	if len(l.appended) > 0 {
-		tail.End = l.appended[0].Base
+		h, _ := batch.ParseHeader(l.batches[len(l.batches)-len(l.appended)])
+		tail.End, tail.Users = h.Base, h.UserBefore
 	}
 	return *l.entry.Open, tail, true
 }
@@ -228,7 +229,7 @@ func (l ruleLog) AppendWithPriority(at ident.Timestamp, token uint64, b []byte, 
 }
 
 func (l ruleLog) Append(at ident.Timestamp, token uint64, b []byte) error {
-	stamp := batch.Stamp{Epoch: l.epoch, Base: l.tail.End, Chain: l.tail.Chain, AppendTime: at}
+	stamp := batch.Stamp{Epoch: l.epoch, Base: l.tail.End, UserBefore: l.tail.Users, Chain: l.tail.Chain, AppendTime: at}
 	err := l.fakeLog.Append(at, token, b)
 	stamp.Apply(b)
 	l.tail.Chain = batch.NextChain(b)

@@ -94,9 +94,9 @@ func DecodePartition(b []byte) (x Partition, err error) {
 		if length := in.offset(); length > 0 {
 			p.First = in.offset()
 			p.End, x.firsts = p.First+length, append(x.firsts, p.First)
-			in.require(p.Open)
+			in.require(p.Open && p.End > p.First)
 		}
-		in.require(bytes.Compare(last[:], id[:]) < 0)
+		in.require(bytes.Compare(last[:], id[:]) < 0 && p.Txn.Number > 0)
 		x.set(id, p)
 		last = id
 	}
