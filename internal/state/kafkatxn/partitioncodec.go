@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 )
 
-// The FORMAT.md of package producers describes these encodings.
+// These encodings are described in internal/state/producers/FORMAT.md.
 
 const partitionVersion = 1
 

@@ -21,9 +21,9 @@ const (
 
 // EvaluateKafka is like Evaluate for a batch of count records from a Kafka producer. The Results of a duplicate have one
 // element, for the first record. A rejection is producer_fenced for an old epoch, limit_reached for too many producers,
-// condition_failed if the batch does not fit the state of the producer's transaction,
-// and otherwise out_of_order. Unlike a native retry, one that is too old to be recognized is rejected. The IDs under which
-// brokers number batches meet the limit long before those of clients do.
+// condition_failed if the batch does not fit the state of the producer's transaction, and otherwise out_of_order. Unlike a native
+// retry, one that is too old to be recognized is rejected. The IDs under which brokers
+// number batches meet the limit long before those of clients do.
 func (s *State) EvaluateKafka(m *batch.KafkaMark, count int, now ident.Timestamp) Evaluation {
 	s.mustBeComplete()
 	v := s.evaluateKafkaSequence(m, count, now)
