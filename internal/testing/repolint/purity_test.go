@@ -16,7 +16,7 @@ var pureCores = []string{
 	"internal/format/cursors", "internal/metadata/catalog", "internal/metadata/catalog/catalogpb",
 	"internal/state/producers", "internal/metadata/multiraft", "internal/replication/quorum",
 	"internal/metadata/liveness", "internal/metadata/planner", "internal/replication/leader", "internal/state/keyindex", "internal/state/cache",
-	"internal/state/counter", "internal/state/history", "internal/state/group", "internal/state/queue",
+	"internal/state/counter", "internal/state/kafkatxn", "internal/state/history", "internal/state/group", "internal/state/queue",
 	"internal/state/durablestream", "internal/state/redisstream", "internal/auth/acl", "internal/auth/readtoken",
 	"internal/state/ownership", "internal/state/schedule", "internal/state/outbox", "internal/format/segobject", "internal/format/kafkarecords", "internal/format/kafkaconfig", "internal/base/timeofday", "internal/metadata/tiering",
 }
