@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/standby"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
@@ -126,6 +127,31 @@ func TestNodesThatJoinDrillChangeNothingInBucket(t *testing.T) {
 		if health, _ := drill.nodes[1].Health.ClusterStatus(t.Context()); !strings.Contains(fmt.Sprint(health.Problems()), "a drill") {
 			t.Errorf("the status does not explain why the bucket is unused: %v", health.Problems())
 		}
+	})
+}
+
+func TestFailoverAfterFinalCutGivesNoGap(t *testing.T) {
+	inPrimarySite(t, 3, nil, func(t *testing.T, s *primarySite) {
+		old := s.nodes[0].Broker
+		// A new leader appends the state of this producer.
+		expectProduce(t, old, "t", sequences(batch.Producer{ID: randomProducerID(1), Session: 1}, 1, 2), "appended")
+		s.stopWrites()
+		_, before := readAll(t, old, "t", topicEnd, 0)
+		s.partition(s.nodes[2])
+		<-time.After(5 * time.Second)
+		readAll(t, old, "t", topicEnd, 0)
+		<-time.After(time.Second)
+		_, after := readAll(t, old, "t", logreader.Start{Kind: logreader.StartCursor, Cursor: before}, 0)
+		if after == before {
+			t.Fatal("the failover did not move the cursor")
+		}
+		b := open(t, s.promoted(standby.PromoteOptions{}))
+		s.must(produce(b, "t", "new"))
+		d, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: after}})
+		if s.must(err); d.Gap != nil {
+			t.Errorf("got the gap %+v", d.Gap)
+		}
+		same(t, values(t, d), []string{"new"})
 	})
 }
 
