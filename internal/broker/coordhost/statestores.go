@@ -34,6 +34,15 @@ func (h *Host) KnowsStateStore(name string) (known bool) {
 // the topics that have groups or queues. If readTopics is nil because it is not known yet, it only lowers the settings
 // that the remaining nodes cannot satisfy. After a failure, the next call tries again.
 func (h *Host) ProtectStateStores(ctx context.Context, readTopics []ident.TopicID) {
+	h.protect(ctx, statestore.AllStores(), readTopics)
+}
+
+// ProtectLikePartitions is like ProtectStateStores for an internal cache on which any topic with partitions may depend.
+func (h *Host) ProtectLikePartitions(ctx context.Context, name string) {
+	h.protect(ctx, []string{name}, h.PartitionedTopics())
+}
+
+func (h *Host) protect(ctx context.Context, names []string, readTopics []ident.TopicID) {
 	var need planner.Protection
 	var stores []*catalog.Topic
 	h.cfg.Control.View(func(s *catalog.Catalog) {
@@ -42,7 +51,7 @@ func (h *Host) ProtectStateStores(ctx context.Context, readTopics []ident.TopicI
 				need.Cover(&t.Settings)
 			}
 		}
-		for _, name := range statestore.AllStores() {
+		for _, name := range names {
 			if t, ok := s.Lookup(statestore.CatalogName(name)); ok {
 				if stores = append(stores, t); readTopics == nil {
 					need.Cover(&t.Settings)

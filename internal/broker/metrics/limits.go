@@ -45,6 +45,16 @@ var explainedLimits = []struct {
 		Cause:  "the group has too many members, or its subscriptions, assignments or offsets are too large; the log names it",
 		Remedy: "divide its consumers or topics among several groups, or commit less metadata",
 	}},
+	{"kafka_transactional_ids", LimitExplanation{
+		Effect: "rejects new transactional IDs of Kafka producers",
+		Cause:  "a tenant has as many as it may, or the memory for keys is full; an unused ID expires only after 7 days",
+		Remedy: "reuse transactional.id, in Flink with the naming strategy POOLING; if the log names the memory, restart with a larger --memory",
+	}},
+	{"kafka_transaction_size", LimitExplanation{
+		Effect: "rejects a Kafka transaction that is too large",
+		Cause:  "the transaction has more than 16,384 partitions or 64 groups; the log names its client",
+		Remedy: "commit more often, or divide the work among several producers",
+	}},
 }
 
 // ExplainLimit returns the explanation of a limit from LimitsReached, and reports whether this build has one.

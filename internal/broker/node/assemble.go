@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/quirelog/quire/internal/broker/access"
 	"github.com/quirelog/quire/internal/broker/backups"
@@ -11,11 +12,13 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/health"
+	"github.com/quirelog/quire/internal/broker/kafkatxns"
 	"github.com/quirelog/quire/internal/broker/kv/delegation"
 	"github.com/quirelog/quire/internal/broker/logs"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/tenants"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 )
 
 // assemble builds the components that work on top of the catalog and the topics. Each depends only on those before it. None of
@@ -28,6 +31,7 @@ func (b *Broker) assemble() (err error) {
 			return err
 		}
 	}
+	b.assembleKafkaTxns()
 	b.assembleCoordinator(servers)
 	b.assembleOperations(servers)
 	return nil
@@ -55,6 +59,18 @@ func (b *Broker) assembleData() {
 	b.Streams = &redisstreams.LocalBroker{Topics: b.Topics, Logs: b.Logs, Keys: b.Keys, Control: b.control, Members: b.members, Clock: b.clock}
 }
 
+func (b *Broker) assembleKafkaTxns() {
+	b.KafkaTxns = kafkatxns.New(kafkatxns.Config{
+		Limits: b.cfg.KafkaTxns, Control: b.control, Topics: b.Topics, Keys: b.Keys, Log: b.log, Registry: b.cfg.Registry,
+		CheckTenant: b.Tenants.CheckTenant, Protect: b.Host.ProtectLikePartitions, OnLimit: b.metrics.Limit,
+		// The coordinator is built next, because its groups resolve their transactions here.
+		StepGroup: func(ctx context.Context, group string, t kafkatxn.Txn, s kafkatxn.Step) error {
+			return b.Coordinator.StepKafkaGroup(ctx, group, t, s)
+		},
+	})
+	b.Topics.SetTxnResolver(b.KafkaTxns.Resolve)
+}
+
 func (b *Broker) assembleCoordinator(servers Servers) {
 	var host coordinator.Broker = b.Host
 	if b.cfg.CoordinatorHost != nil {
@@ -64,6 +80,7 @@ func (b *Broker) assembleCoordinator(servers Servers) {
 	// A node without the Kafka port has no share for Kafka groups, but may have to coordinate some.
 	cfg.KafkaGroupBytes, cfg.OnLimit = cmp.Or(cfg.KafkaGroupBytes, b.cfg.Memory.KafkaGroups, b.cfg.Memory.Total/32), b.metrics.Limit
 	cfg.HistoryBytes = cmp.Or(cfg.HistoryBytes, b.cfg.Memory.History)
+	cfg.ResolveKafkaTxn = b.KafkaTxns.Resolve
 	if servers.Quotas != nil {
 		cfg.Quotas = servers.Quotas
 	}

@@ -37,6 +37,7 @@ func (b *Broker) startJobs() {
 	b.spawn(b.takeover.Run)
 	b.spawn(b.balancer.Run)
 	b.spawn(b.rewriter.Run)
+	b.spawn(func(ctx context.Context) { b.KafkaTxns.Sweep(ctx, b.topicsChanged) })
 	b.spawn(func(ctx context.Context) {
 		b.Topics.SummarizeTimes(ctx, func() func(context.Context) { return repair.Pacer(b.store) })
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/access"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/health"
+	"github.com/quirelog/quire/internal/broker/kafkatxns"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/rewrite"
 	"github.com/quirelog/quire/internal/broker/roster"
@@ -103,6 +104,8 @@ type Config struct {
 	EraseDeadline time.Duration
 	// Coordinator configures the coordinator of groups, queues and transactions.
 	Coordinator coordinator.Config
+	// KafkaTxns limits the transactional IDs of Kafka producers. Only tests set it.
+	KafkaTxns kafkatxns.Limits
 	// CoordinatorHost lets a test wrap Broker.Host. Open calls it before the broker runs.
 	CoordinatorHost func(*Broker) coordinator.Broker
 	// NewServers, if not nil, creates the parts of the servers that the broker calls. They depend on the stored identities, so

@@ -29,6 +29,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/health"
+	"github.com/quirelog/quire/internal/broker/kafkatxns"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/kv/delegation"
 	"github.com/quirelog/quire/internal/broker/logs"
@@ -69,6 +70,8 @@ type Broker struct {
 	// Coordinator serves groups, queues and transactions, and Host is its view of the broker.
 	Coordinator *coordinator.Coordinator
 	Host        *coordhost.Host
+	// KafkaTxns serves the transactions of Kafka producers.
+	KafkaTxns *kafkatxns.Service
 	// Roster lists the nodes, and Nodes and Vnodes change the cluster.
 	Roster *roster.Roster
 	Nodes  *clusterops.Nodes
@@ -105,6 +108,8 @@ type Broker struct {
 	brokersChanged tasks.Notifier
 	// accessChanged fires when the access control entries may have changed.
 	accessChanged tasks.Notifier
+	// topicsChanged holds a value if the catalog has changed since it was last received.
+	topicsChanged chan struct{}
 	// repairer restores missing and damaged segments. It is nil on a single-node broker.
 	repairer *repair.Repairer
 	rewriter *rewrite.Rewriter

@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/backups"
+	"github.com/quirelog/quire/internal/broker/kafkatxns"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -30,7 +31,7 @@ import (
 // below feature.Floor.
 func Open(cfg Config) (*Broker, error) {
 	cfg = cfg.withDefaults()
-	b := &Broker{cfg: cfg, log: cfg.Log, metrics: metrics.New(cfg.Registry, cfg.Log)}
+	b := &Broker{cfg: cfg, log: cfg.Log, metrics: metrics.New(cfg.Registry, cfg.Log), topicsChanged: make(chan struct{}, 1)}
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	b.clock = membership.NewClock(cfg.Clock, cfg.Log, cfg.Cluster == nil)
 	storeConfig := cfg.Store
@@ -117,7 +118,8 @@ func (b *Broker) newTopics() {
 		Values: values, RangeRetired: queues.Drop,
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics,
 		Context: b.ctx, Go: b.tasks.Go, Deduplication: b.deduplication, CreatorLeads: cfg.CreatorLeads,
-		StateTopics: statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
+		StateTopics: append(statestore.StateTopics(), kafkatxns.Topic),
+		MaxTopics:   cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
 		Reads: reads, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 		// The coordinator is built after the topics, but before they run.
 		RetentionHolds: func(ctx context.Context, topic ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) {
@@ -161,6 +163,10 @@ func (b *Broker) newTier() *tier.Tier {
 // catalogChanged is the control plane's callback for each command that changes the catalog.
 func (b *Broker) catalogChanged(x controlplane.Change) {
 	b.Topics.OnCatalogChange(x)
+	select {
+	case b.topicsChanged <- struct{}{}:
+	default:
+	}
 	if x.Nodes || x.All {
 		b.accessChanged.Notify()
 	}

@@ -62,12 +62,13 @@ func (tn *Tenants) CreateRestoredTopic(
 
 func (tn *Tenants) checkTenantOf(ctx context.Context, topic string) error {
 	if n, err := catalog.ParseName(topic); err == nil && !n.InDefault() {
-		return tn.checkTenant(ctx, n.Tenant)
+		return tn.CheckTenant(ctx, n.Tenant)
 	}
 	return nil
 }
 
-func (tn *Tenants) checkTenant(ctx context.Context, tenant string) error {
+// CheckTenant returns tenant_not_found if a tenant does not exist, after syncing the catalog.
+func (tn *Tenants) CheckTenant(ctx context.Context, tenant string) error {
 	if tenant == catalog.DefaultTenant {
 		return nil
 	}

@@ -32,8 +32,6 @@ var (
 	ErrInvalid = errors.New("invalid record batch")
 	// ErrOldFormat means that the producer uses the message format of Kafka 0.10 or older.
 	ErrOldFormat = errors.New("the message format of Kafka 0.10 and older is not supported: configure the client for version 0.11 or newer")
-	// ErrTransactional means that the batch belongs to a Kafka transaction.
-	ErrTransactional = errors.New("the batch belongs to a transaction")
 	// ErrTimestamp means that a record's time is not in the years 0 to 9999.
 	ErrTimestamp = errors.New("invalid timestamp")
 	// ErrTooLarge means that the batch or one of its values exceeds a limit. A limit that Kafka does not have, on a key or on
@@ -91,6 +89,8 @@ type Batch struct {
 	ProducerID int64
 	Epoch      int16
 	Sequence   int32
+	// Transactional is set if the batch belongs to a transaction.
+	Transactional bool
 	// KeepForm lets Convert return batch.KafkaForm, and LargeHeaders lets it accept up to record.MaxKafkaHeaderBytes. Parse
 	// leaves both unset, because older brokers would reject the result.
 	KeepForm, LargeHeaders bool
@@ -117,8 +117,8 @@ func Parse(b []byte) (Batch, error) {
 	}
 	attributes, count := bigEndian.Uint16(b[atAttributes:]), bigEndian.Uint32(b[atCount:])
 	switch {
-	case attributes&(attributeTransactional|attributeControl) != 0:
-		return Batch{}, ErrTransactional
+	case attributes&attributeControl != 0:
+		return Batch{}, fmt.Errorf("%w: a producer must not send a control batch", ErrInvalid)
 	case kafkarecords.Codec(attributes&attributeCodec) > kafkarecords.Zstd:
 		return Batch{}, fmt.Errorf("%w: unknown compression %d", ErrInvalid, attributes&attributeCodec)
 	case count == 0 || count-1 != bigEndian.Uint32(b[atLastOffsetDelta:]):
@@ -131,8 +131,8 @@ func Parse(b []byte) (Batch, error) {
 	}
 	return Batch{
 		ProducerID: int64(bigEndian.Uint64(b[atProducerID:])), Epoch: int16(bigEndian.Uint16(b[atProducerEpoch:])),
-		Sequence: int32(bigEndian.Uint32(b[atSequence:])),
-		codec:    kafkarecords.Codec(attributes & attributeCodec), count: int(count), baseTime: int64(bigEndian.Uint64(b[atBaseTime:])),
+		Sequence: int32(bigEndian.Uint32(b[atSequence:])), Transactional: attributes&attributeTransactional != 0,
+		codec: kafkarecords.Codec(attributes & attributeCodec), count: int(count), baseTime: int64(bigEndian.Uint64(b[atBaseTime:])),
 		payload: b[headerBytes:],
 	}, nil
 }

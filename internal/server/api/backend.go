@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/kafkatxns"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/broker/roster"
@@ -25,6 +26,7 @@ type Backend struct {
 	Routes      RouteBackend
 	Kafka       KafkaBackend
 	KafkaGroups KafkaGroupBackend
+	KafkaTxns   *kafkatxns.Service
 	Reader      ReadBackend
 	Writer      WriteBackend
 	Producers   ProducerBackend

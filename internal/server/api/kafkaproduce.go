@@ -3,15 +3,11 @@ package api
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"sync"
-
-	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
 )
 
@@ -29,6 +25,8 @@ type KafkaBatch struct {
 	ProducerID int64
 	Epoch      int16
 	Sequence   int32
+	// Transactional is set if the batch belongs to its producer's open transaction.
+	Transactional bool
 	// Numbered is set if the server has chosen ProducerID and Sequence for a producer that is not idempotent. The batch
 	// fails with limit_reached if the partition has no memory to spare for that ID.
 	Numbered bool
@@ -53,6 +51,9 @@ func (b *KafkaBatch) check() error {
 	if b.ProducerID >= 0 && (b.Epoch < 0 || b.Sequence < 0) {
 		return invalid("an idempotent producer's epoch and sequence must not be negative, got %d and %d", b.Epoch, b.Sequence)
 	}
+	if b.Transactional && b.ProducerID < 0 {
+		return invalid("a transactional batch must have a producer ID, got %d", b.ProducerID)
+	}
 	if _, size := b.Size(); len(b.Pieces) > MaxKafkaPieces || size > MaxKafkaBytes {
 		return status.New(status.BatchTooLarge, "a batch must have at most %d records and %d bytes: lower the producer's batch size",
 			MaxKafkaPieces*batch.MaxRecords, MaxKafkaBytes)
@@ -67,7 +68,8 @@ type KafkaAppended struct {
 	Offset, Start int64
 	// Millis is the time that the leader has given the records, or 0 if they have kept their own.
 	Millis int64
-	// Err is out_of_order for a wrong sequence number, producer_fenced for an old epoch, or any error of Log.Produce.
+	// Err is out_of_order for a wrong sequence number, producer_fenced for an old epoch, condition_failed if Transactional does not
+	// match whether the producer has a transaction open in the partition, or any error of Log.Produce.
 	Err error
 }
 
@@ -134,7 +136,10 @@ func (t KafkaTarget) Append(b KafkaBatch, done func(KafkaAppended)) {
 func (t KafkaTarget) mark(b *KafkaBatch) error {
 	var mark batch.KafkaMark
 	if b.ProducerID >= 0 {
-		mark = batch.KafkaMark{ID: t.producerID(b.ProducerID), Epoch: uint16(b.Epoch), Sequence: uint32(b.Sequence), Continues: b.Pipelined}
+		mark = batch.KafkaMark{
+			ID: t.p.ProducerID(b.ProducerID, t.k.s.who.Name), Epoch: uint16(b.Epoch), Sequence: uint32(b.Sequence),
+			Continues: b.Pipelined, Transactional: b.Transactional,
+		}
 	}
 	if b.Numbered {
 		mark.Epoch = batch.BrokerEpoch
@@ -151,16 +156,4 @@ func (t KafkaTarget) mark(b *KafkaBatch) error {
 		mark.Sequence, mark.Continues = (mark.Sequence+h.Count)%batch.KafkaSequences, true
 	}
 	return nil
-}
-
-// producerID combines a Kafka producer's ID with the client's identity, so that identities cannot fence each other's producers.
-//
-// An added partition mixes in its number. It has inherited the sequence numbers of the partition from which it was split, but producers
-// start at 0 there.
-func (t KafkaTarget) producerID(id int64) batch.ProducerID {
-	key := binary.LittleEndian.AppendUint64(make([]byte, 0, 64), uint64(id))
-	if key = append(key, t.k.s.who.Name...); t.p.IsAdded() {
-		key = binary.BigEndian.AppendUint32(key, uint32(t.p.Number())) // it begins with a zero byte, which no name has
-	}
-	return producers.RandomID(xxh3.Hash128(key).Bytes())
 }

@@ -26,6 +26,7 @@ func NodeBackend(b *node.Broker) Backend {
 		Routes:       nodeRoutesOf(b),
 		Kafka:        b.Roster,
 		KafkaGroups:  b.Coordinator,
+		KafkaTxns:    b.KafkaTxns,
 		Reader:       nodeReader{b},
 		Writer:       b.Topics,
 		Producers:    b.Topics.Sessions(),

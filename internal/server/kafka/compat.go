@@ -17,6 +17,18 @@ func (k *call) storableForms() (kafkaForm, largeHeaders bool) {
 	return cluster.Supports(feature.KafkaForm), cluster.Supports(feature.LargeHeaders)
 }
 
+// errTransactions has the one code that makes every client give up a transaction at once.
+var errTransactions = newError(kerr.TransactionalIDAuthorizationFailed,
+	"some nodes are too old for Kafka transactions: upgrade all nodes, or remove transactional.id")
+
+// checkTxnsSupported returns errTransactions unless all nodes know Kafka's transactions.
+func (k *call) checkTxnsSupported() error {
+	if !k.session.Kafka().Supports(feature.KafkaTxns) {
+		return errTransactions
+	}
+	return nil
+}
+
 // settingsOf returns the settings that apply a change in this cluster.
 func (k *call) settingsOf(c *configChange, partitions uint32, replicas uint8) (map[string]string, error) {
 	if c.after.own.Get(kafkaconfig.TimestampType) == kafkaconfig.LogAppendTime && !k.session.Kafka().Supports(feature.LogAppendTime) {

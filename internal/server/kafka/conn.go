@@ -41,6 +41,8 @@ type conn struct {
 	// login belongs to the reader, and to the responder while a request runs alone.
 	login *login
 	lanes *lanes
+	// txns is nil until the first request of a transactional producer. Only the responder uses it.
+	txns *api.KafkaTxnConn
 	// The next three fields belong to the reader. alone, if not nil, is the channel answered of the last request. member is set
 	// while the connection is in an event loop, or has just left it.
 	alone  <-chan struct{}

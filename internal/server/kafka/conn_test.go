@@ -37,9 +37,9 @@ func TestNewerApiVersionsIsAnsweredInVersionZero(t *testing.T) {
 func TestUnsupportedRequestGetsErrorAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startBroker(t).dial()
-		wantCode(t, "EndTxn", roundTrip[*kmsg.EndTxnResponse](c, &kmsg.EndTxnRequest{Version: 3}).ErrorCode, kerr.UnsupportedVersion)
 		features := roundTrip[*kmsg.UpdateFeaturesResponse](c, &kmsg.UpdateFeaturesRequest{FeatureUpdates: make([]kmsg.UpdateFeaturesRequestFeatureUpdate, 2)})
 		wantCode(t, "UpdateFeatures", features.Results[1].ErrorCode, kerr.UnsupportedVersion)
+		wantCode(t, "EndTxn 5", roundTrip[*kmsg.EndTxnResponse](c, &kmsg.EndTxnRequest{Version: 5}).ErrorCode, kerr.UnsupportedVersion)
 		fetched := roundTrip[*kmsg.FetchResponse](c, &kmsg.FetchRequest{Version: 2, Topics: []kmsg.FetchRequestTopic{
 			{Topic: "t", Partitions: []kmsg.FetchRequestTopicPartition{{Partition: 5}}},
 		}})

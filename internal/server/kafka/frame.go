@@ -227,14 +227,17 @@ func (r *frameReader) length() (n int) {
 const maxNameBytes = 256
 
 // string reads a name, which is empty for null.
-func (r *frameReader) string() string {
+func (r *frameReader) string() string { return r.stringUpTo(maxNameBytes) }
+
+// stringUpTo is like string with another limit, which must not exceed maxView.
+func (r *frameReader) stringUpTo(limit int) string {
 	var n int
 	if r.flexible {
 		n = r.length()
 	} else {
 		n = max(int(r.int16()), 0)
 	}
-	s := string(r.view(min(n, maxNameBytes)))
+	s := string(r.view(min(n, limit)))
 	r.skip(n - len(s))
 	return s
 }

@@ -75,7 +75,7 @@ func findCoordinator(k *call, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindC
 	}
 	var err error
 	if req.CoordinatorType == transactionKey {
-		err = errTransactions
+		err = k.checkTxnsSupported()
 	} else if req.CoordinatorType != groupKey {
 		err = newError(kerr.InvalidRequest, "unknown coordinator type %d", req.CoordinatorType)
 	}
@@ -84,6 +84,9 @@ func findCoordinator(k *call, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindC
 	for _, key := range req.CoordinatorKeys {
 		if out.Key = key; err == nil {
 			node := brokers.Coordinator(key)
+			if req.CoordinatorType == transactionKey {
+				node = k.session.Kafka().TxnCoordinator(&brokers)
+			}
 			out.NodeID = node.ID
 			out.Host, out.Port = hostPort(node.Address)
 		}

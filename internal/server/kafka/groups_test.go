@@ -263,8 +263,8 @@ func TestOneRequestCoversSeveralGroups(t *testing.T) {
 		if got := roundTrip[*kmsg.FindCoordinatorResponse](c, find).Coordinators; len(got) != 2 || got[0].Key != "a" || got[1].Key != "b" || got[1].Host != "broker" {
 			t.Errorf("coordinators = %+v", got)
 		}
-		find.CoordinatorType = 1
-		expectCode(t, roundTrip[*kmsg.FindCoordinatorResponse](c, find).Coordinators[1].ErrorCode, kerr.TransactionalIDAuthorizationFailed)
+		find.CoordinatorType = 9
+		expectCode(t, roundTrip[*kmsg.FindCoordinatorResponse](c, find).Coordinators[1].ErrorCode, kerr.InvalidRequest)
 
 		both := []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0, 1}}}
 		fetch := &kmsg.OffsetFetchRequest{Version: 8, Groups: []kmsg.OffsetFetchRequestGroup{
@@ -306,8 +306,8 @@ func TestInvalidGroupRequestCreatesNothing(t *testing.T) {
 		large := commitRequest("g", "orders", 0, 1)
 		large.Topics[0].Partitions[0].Metadata = new(strings.Repeat("x", 4097))
 		expectCode(t, c.commit(large), kerr.OffsetMetadataTooLarge)
-		found := roundTrip[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "tx", CoordinatorType: 1})
-		expectCode(t, found.ErrorCode, kerr.TransactionalIDAuthorizationFailed)
+		found := roundTrip[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "tx", CoordinatorType: 9})
+		expectCode(t, found.ErrorCode, kerr.InvalidRequest)
 		if names := c.listGroups(); names != nil {
 			t.Errorf("the groups %v were created", names)
 		}

@@ -12,20 +12,10 @@ import (
 
 	"github.com/quirelog/quire/internal/format/kafkabatch"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/status"
 )
 
-// errTransactions has the one code that makes every client give up a transaction at once.
-var errTransactions = newError(kerr.TransactionalIDAuthorizationFailed,
-	"Quire does not support Kafka transactions: remove transactional.id, and use an idempotent producer")
-
-// initProducerID returns a random ID. The partitions learn of a producer from its first batch, so nothing is stored.
-func initProducerID(_ *call, req *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse) error {
-	if req.TransactionalID != nil && *req.TransactionalID != "" {
-		return errTransactions
-	}
-	resp.ProducerID, resp.ProducerEpoch = randomProducerID(), 0
-	return nil
-}
+var errNoTransactionalID = newError(kerr.TransactionalIDAuthorizationFailed, "a request with a transactional batch must have a transactional ID")
 
 // randomProducerID has 53 bits, which survive clients that keep the ID in a float.
 func randomProducerID() int64 {
@@ -40,6 +30,8 @@ type production struct {
 	k      *call
 	in     *frameReader
 	writer api.KafkaWriter
+	// txnID is the transactional ID, or empty.
+	txnID string
 	// rejection, if not nil, is the outcome of every batch.
 	rejection error
 	// silent is set for acks=0, and acksAll for acks=-1. timeout is how long the client is willing to wait.
@@ -68,8 +60,10 @@ func readProduce(k *call, in *frameReader) error {
 	p.rejection = p.writer.Admit()
 	in.widen()
 	defer in.narrow()
-	if k.version >= 3 && in.string() != "" {
-		p.rejection = errTransactions
+	if k.version >= 3 {
+		if p.txnID = in.stringUpTo(api.MaxKafkaTxnIDBytes + 1); p.txnID != "" {
+			p.rejection = cmp.Or(k.checkTxnsSupported(), p.rejection)
+		}
 	}
 	acks := in.int16()
 	if acks < -1 || acks > 1 {
@@ -180,12 +174,31 @@ func (p *production) submit(b api.KafkaBatch, done func(api.KafkaAppended)) erro
 		done(res)
 		p.outcomes.arrive()
 	}}
+	if b.Transactional {
+		p.explainRejection(queued)
+	}
 	queued.records, queued.bytes = b.Size()
 	p.outcomes.expect()
 	if err = p.k.conn.lanes.submit(queued); err != nil {
 		p.outcomes.arrive()
 	}
 	return err
+}
+
+// explainRejection makes a batch that is outside a transaction end with the error of explainNotInTxn. That blocks, which neither a lane
+// nor an event loop may.
+func (p *production) explainRejection(b *laneBatch) {
+	done := b.done
+	b.done = func(res api.KafkaAppended) {
+		if status.CodeOf(res.Err) != status.ConditionFailed {
+			done(res)
+			return
+		}
+		go func() { // the request waits for done
+			res.Err = p.k.explainNotInTxn(p.txnID, b.ProducerID, b.Epoch)
+			done(res)
+		}()
+	}
 }
 
 // convert reads a batch of the given size. On success, held covers the pieces of the result.
@@ -212,6 +225,9 @@ func (p *production) convert(size int, rules *topicRules, held *reservation) (b 
 	parsed, err := kafkabatch.Parse(encoded)
 	if err != nil {
 		return b, conversionError(err)
+	}
+	if b.Transactional = parsed.Transactional; b.Transactional && p.txnID == "" {
+		return b, errNoTransactionalID
 	}
 	b.ProducerID, b.Epoch, b.Sequence = parsed.ProducerID, parsed.Epoch, parsed.Sequence
 	parsed.KeepForm, parsed.LargeHeaders = p.k.storableForms()
@@ -240,8 +256,6 @@ func conversionError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, kafkabatch.ErrTransactional):
-		return errTransactions
 	case errors.Is(err, kafkabatch.ErrChecksum):
 		code = kerr.CorruptMessage
 	case errors.Is(err, kafkabatch.ErrOldFormat):
@@ -269,7 +283,7 @@ func (p *production) finish() *kmsg.ProduceResponse {
 			out.LogAppendTime = cmp.Or(part.Millis, -1)
 			if part.Err != nil {
 				out.BaseOffset, out.LogStartOffset = -1, -1
-				out.ErrorCode, out.ErrorMessage = k.describeError(part.Err)
+				out.ErrorCode, out.ErrorMessage = k.describeError(txnWriteError(part.Err))
 				p.closeAfter(t.name, &part)
 			}
 			if culprit, ok := errors.AsType[*kafkabatch.RecordError](part.Err); ok {

@@ -91,6 +91,7 @@ func TestBadBatchIsRejectedAndStoresNothing(t *testing.T) {
 		"truncated record":  {changed(func(b *kmsg.RecordBatch) { b.Records = b.Records[:len(b.Records)-1] }), kerr.InvalidRecord},
 		"old format":        {changed(func(b *kmsg.RecordBatch) { b.Magic = 1 }), kerr.UnsupportedForMessageFormat},
 		"transactional":     {changed(func(b *kmsg.RecordBatch) { b.Attributes = 0x10 }), kerr.TransactionalIDAuthorizationFailed},
+		"control":           {changed(func(b *kmsg.RecordBatch) { b.Attributes = 0x30 }), kerr.InvalidRecord},
 		"nanoseconds":       {changed(func(b *kmsg.RecordBatch) { b.FirstTimestamp = 1e18 }), kerr.InvalidTimestamp},
 		"expands to 1 GiB":  {changed(func(b *kmsg.RecordBatch) { b.Attributes, b.Records = 1, bytes.Repeat(bomb.Bytes(), 1024) }), kerr.MessageTooLarge},
 		"large value":       {encodeBatch(-1, -1, "a", string(make([]byte, 1<<20+1))), kerr.MessageTooLarge},
@@ -231,13 +232,6 @@ func TestProduceWithoutAcksGetsNoResponse(t *testing.T) {
 		if res := c.produce(produceRequest("t", encodeBatch(-1, -1, "b"))); res.BaseOffset != 1 {
 			t.Errorf("got %+v", res)
 		}
-	})
-}
-
-func TestTransactionalProducerIsRejected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		resp := roundTrip[*kmsg.InitProducerIDResponse](startBroker(t).dial(), &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: new("id")})
-		wantCode(t, "InitProducerId", resp.ErrorCode, kerr.TransactionalIDAuthorizationFailed)
 	})
 }
 

@@ -46,7 +46,6 @@ func newRequestTable() requestTable {
 	rows := []request{
 		// Versions 0 to 2 carry old message formats, which are rejected. librdkafka compresses only if they are advertised.
 		{key: kmsg.Produce, maxVersion: 9, stream: readProduce, codes: produceCodes},
-		{key: kmsg.InitProducerID, maxVersion: 4, handle: bind(initProducerID), codes: groupCodes},
 		{key: kmsg.Fetch, minVersion: 4, maxVersion: 13, handle: bind(fetch), longPoll: true},
 		{key: kmsg.ListOffsets, maxVersion: 7, handle: bind(listOffsets)},
 		{key: kmsg.OffsetForLeaderEpoch, maxVersion: 4, handle: bind(offsetForLeaderEpoch)},
@@ -66,7 +65,7 @@ func newRequestTable() requestTable {
 	}
 	rows = slices.Concat(rows, accessRequests(), placementRequests())
 	table := requestTable{}
-	for _, row := range append(rows, groupRequests()...) {
+	for _, row := range slices.Concat(rows, groupRequests(), txnRequests()) {
 		row.shape = parseShape(shapes[row.key])
 		table[row.key] = &row
 	}
@@ -121,6 +120,13 @@ var shapes = map[kmsg.Key]string{
 	kmsg.DeleteTopics:            "(s)@0-5 [s 16]@6 4",
 	kmsg.DeleteRecords:           "[s [12]] 4",
 	kmsg.InitProducerID:          "s 4 10@3",
+	kmsg.AddPartitionsToTxn:      "s 10 [s (4)]",
+	kmsg.AddOffsetsToTxn:         "s 10 s",
+	kmsg.EndTxn:                  "s 11",
+	kmsg.WriteTxnMarkers:         "[11 [s (4)] 4]",
+	kmsg.DescribeProducers:       "[s (4)]",
+	kmsg.DescribeTransactions:    "(s)",
+	kmsg.ListTransactions:        "(s) (8) 8@1",
 	kmsg.DescribeConfigs:         "[1 s (s)] 1@1 1@3",
 	kmsg.AlterConfigs:            "[1 s [s s]] 1",
 	kmsg.SASLAuthenticate:        "b",
