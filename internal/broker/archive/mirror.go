@@ -44,8 +44,8 @@ type Takeover struct {
 	// is the location that the standby has followed.
 	Drill  bool
 	Source string
-	// MayLoseWrites is set if the primary may have written after the manifest, even if that is final.
-	MayLoseWrites bool
+	// Lossless is set if the primary is known to write nothing after the manifest. That it is final does not prove it, since writes can resume.
+	Lossless bool
 	// KeepRetention keeps retention by age, even if it deletes records as soon as the cluster starts.
 	KeepRetention bool
 }

@@ -153,8 +153,7 @@ func (r *restoreJob) restore(ctx context.Context) (Restored, error) {
 	}
 	later, err := relaxSettings(state, expiry, a.Bucket != "" && !r.takeover.Drill)
 	if err == nil && to.Only == nil {
-		lossless := a.Final && !r.takeover.MayLoseWrites
-		err = state.SkipIssuedIDs(catalog.Restore{Taken: ident.TimestampOf(a.Began), Now: now, Random: ident.NewIncarnation(), Lossless: lossless})
+		err = state.SkipIssuedIDs(catalog.Restore{Taken: ident.TimestampOf(a.Began), Now: now, Random: ident.NewIncarnation(), Lossless: r.takeover.Lossless})
 	}
 	if err != nil {
 		return Restored{Summary: a}, err

@@ -155,16 +155,32 @@ func TestFailoverAfterFinalCutGivesNoGap(t *testing.T) {
 	})
 }
 
-func TestOnlyLosslessPromotionKeepsTimeline(t *testing.T) {
+func TestOnlyVerifiedSwitchoverKeepsTimeline(t *testing.T) {
 	inPrimarySite(t, 1, nil, func(t *testing.T, s *primarySite) {
 		s.stopWrites()
-		cutOff := faultfs.New(faultfs.Config{})
-		s.must(followOnce(t, cutOff, s.bucket))
-		_, err := standby.Promote(t.Context(), standby.Config{FS: cutOff, Dir: "d"}, standby.PromoteOptions{AcceptLoss: true})
+		backups := faultbucket.New()
+		_, err := archive.InBucket(backups).Create(t.Context(), s.nodes[0].Manifests, archive.Config{})
 		s.must(err)
-		planned, forced := open(t, s.promoted(standby.PromoteOptions{})).Topics.Timeline(), open(t, cutOff).Topics.Timeline()
-		if old := s.nodes[0].Topics.Timeline(); planned != old || forced == old {
-			t.Errorf("the timeline %d is %d after a switchover, and %d after a promotion without the source", old, planned, forced)
+		promote := func(followed, reachable objstore.Bucket, o standby.PromoteOptions) *node.Broker {
+			fs := faultfs.New(faultfs.Config{})
+			s.must(followOnce(t, fs, followed))
+			_, err := standby.Promote(t.Context(), standby.Config{FS: fs, Dir: "d", Source: standby.Source{Bucket: reachable}}, o)
+			s.must(err)
+			return open(t, fs)
+		}
+		old := s.nodes[0].Topics.Timeline()
+		for name, b := range map[string]*node.Broker{
+			"a restore":                recoverBroker(t, s.bucket, s.owner(), true),
+			"a drill":                  promote(s.bucket, s.bucket, standby.PromoteOptions{Drill: true}),
+			"a forced promotion":       promote(s.bucket, nil, standby.PromoteOptions{AcceptLoss: true}),
+			"a promotion from backups": promote(backups, backups, standby.PromoteOptions{}),
+		} {
+			if b.Topics.Timeline() == old {
+				t.Errorf("%s kept the timeline, although the primary can resume", name)
+			}
+		}
+		if got := promote(s.bucket, s.bucket, standby.PromoteOptions{}).Topics.Timeline(); got != old {
+			t.Errorf("a switchover changed the timeline from %d to %d", old, got)
 		}
 	})
 }

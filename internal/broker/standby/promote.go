@@ -91,7 +91,7 @@ func (p *promotion) run(ctx context.Context) (*archive.Restored, error) {
 		return nil, err
 	}
 	done, err := p.mirror.Finish(ctx, archive.Takeover{
-		Manifest: s.Manifest, Drill: s.Drill, Source: s.Source, MayLoseWrites: !s.Lossless, KeepRetention: p.lag() < maxRetentionLag,
+		Manifest: s.Manifest, Drill: s.Drill, Source: s.Source, Lossless: s.Lossless && s.Fenced, KeepRetention: p.lag() < maxRetentionLag,
 	})
 	if err != nil {
 		return nil, err
