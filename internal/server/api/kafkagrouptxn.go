@@ -9,6 +9,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
+// ErrKafkaGroupNotInTxn means that a group knows of no open transaction of a producer, which may have been fenced.
+var ErrKafkaGroupNotInTxn = kafkagroup.ErrNotInTxn
+
 // AuthorizeTxn returns an error unless the client may add the group to a transaction, which is like entering it.
 func (g KafkaGroup) AuthorizeTxn(ctx context.Context) error { return g.authorize(ctx, MayShare) }
 

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -50,7 +51,7 @@ func offsetCommit(k *call, req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommi
 
 func txnOffsetCommit(k *call, req *kmsg.TxnOffsetCommitRequest, resp *kmsg.TxnOffsetCommitResponse) error {
 	g, err := k.group(req.Group)
-	if err != nil {
+	if err = cmp.Or(k.checkTxnsSupported(), err); err != nil {
 		return err
 	}
 	commit := api.KafkaTxnCommit{
@@ -65,7 +66,10 @@ func txnOffsetCommit(k *call, req *kmsg.TxnOffsetCommitRequest, resp *kmsg.TxnOf
 		}
 		commit.Topics = append(commit.Topics, topic)
 	}
-	code := k.groupCode(req.Group, g.CommitInTxn(k.ctx, &k.conn.tickets, commit))
+	if err = g.CommitInTxn(k.ctx, &k.conn.tickets, commit); errors.Is(err, api.ErrKafkaGroupNotInTxn) {
+		err = k.explainNotInTxn(commit.ID, commit.Producer, commit.Epoch)
+	}
+	code := k.groupCode(req.Group, err)
 	for _, t := range commit.Topics {
 		topic := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {

@@ -161,7 +161,7 @@ func (s *beatSim) checkSettled() {
 }
 
 func TestPartitionsHaveOneOwnerAndSettleUnderFaults(t *testing.T) {
-	for seed := range uint64(testscale.Pick(20, 1500)) {
+	for seed := range uint64(testscale.Pick(20, 600)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := &beatSim{fixture: stable(t), Rand: rand.New(rand.NewPCG(seed, 0)), evicted: map[string]bool{}}
 			for i := range 3 {

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"os"
 	"testing"
+
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 )
 
 const goldenFile = "testdata/v1.bin"
@@ -59,12 +61,38 @@ func TestGoldenStateWithConsumerLoads(t *testing.T) {
 	}
 }
 
-func FuzzLoad(f *testing.F) {
-	golden, err := os.ReadFile(goldenFile)
-	if err != nil {
-		f.Fatal(err)
+func TestGoldenStateWithAssignmentsAndTxnsLoads(t *testing.T) {
+	f := stable(t)
+	a, b, w := f.beater("a"), f.beater("b"), f.writer(1)
+	b.Instance, b.Rack, b.Assignor, b.Pattern, b.Matches = "pod", new("east"), new(uniformAssignor), new("o.*"), []string{"orders", "other"}
+	a.beat(0)
+	b.beat(0)
+	w.begin().send(a.beat(0).Caller, 300, 0)
+	golden, err := os.ReadFile("testdata/v3.bin")
+	f.expect(err, nil)
+	if got := f.Append(nil); !bytes.Equal(got, golden) {
+		t.Errorf("the encoding has changed:\n got %x\nwant %x", got, golden)
 	}
-	f.Add(golden)
+	f.failOver()
+	a.gets("2 [0 1]")
+	b.gets("2 [2 3]")
+	w.step(kafkatxn.Commit)
+	f.expectOffset(300)
+	for n := range golden {
+		if _, err := Load(golden[:n], f.now); err == nil {
+			t.Errorf("the first %d bytes were accepted", n)
+		}
+	}
+}
+
+func FuzzLoad(f *testing.F) {
+	for _, name := range []string{goldenFile, "testdata/v3.bin"} {
+		golden, err := os.ReadFile(name)
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(golden)
+	}
 	f.Add((&State{consumer: "billing"}).Append(nil))
 	f.Add(New(Time{}).Append(nil))
 	f.Fuzz(func(t *testing.T, stored []byte) {
@@ -76,6 +104,7 @@ func FuzzLoad(f *testing.F) {
 			t.Fatalf("%x was encoded again as %x", stored, again)
 		}
 		_, _ = s.Join(Time{}, request("new", Direct))
+		_, _ = s.Beat(Time{}, joining("a", "orders"), topicList{{orders, "orders", 5}})
 		s.Expire(Time{})
 		if s.Expire(Time{Elapsed: MaxSessionTimeout}); s.Phase() != Empty {
 			t.Fatalf("the group is %v after all sessions have ended", s.Phase())
