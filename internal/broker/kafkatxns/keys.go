@@ -6,7 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/state/kafkatxn"
 )
 
-// The first byte of a key; see the FORMAT.md of package kafkatxn. Keys are held in memory, so they have digests in place of
+// The first byte of a key; see internal/state/kafkatxn/FORMAT.md. Keys are held in memory, so they have digests in place of
 // the names that clients choose.
 const (
 	entryKind      = 'e'

@@ -101,7 +101,7 @@ type Config struct {
 	RangeRetired func(*Range)
 	// Rescue, if not nil, is called before compaction trims a segment.
 	Rescue RescueFunc
-	// StateTopics names the internal topics with the state of groups and queues.
+	// StateTopics names the internal topics with the state of groups, queues and Kafka transactions.
 	StateTopics []string
 	// Deduplication is the memory for the producers and message IDs of all ranges.
 	Deduplication *membudget.Pool

@@ -143,17 +143,17 @@ func (b *testBroker) wantLimitReported(summary string) {
 	}
 }
 
-// withProducer runs a test with a topic of three partitions and the producer "id".
-func withProducer(t *testing.T, test func(*testing.T, *testBroker, rawProducer), configure ...func(*node.Config, *kafka.Config)) {
-	synctest.Test(t, func(t *testing.T) {
+// withProducer returns a test that has a topic of three partitions and the producer "id".
+func withProducer(test func(*testing.T, *testBroker, rawProducer), configure ...func(*node.Config, *kafka.Config)) func(*testing.T) {
+	return func(t *testing.T) {
 		b := startBroker(t, configure...)
 		b.partitioned("t", 3)
 		test(t, b, b.dial().initProducer("id", nil))
-	})
+	}
 }
 
 func TestEndTxnAppliesToRecordsAndOffsets(t *testing.T) {
-	withProducer(t, func(t *testing.T, b *testBroker, p rawProducer) {
+	synctest.Test(t, withProducer(func(t *testing.T, b *testBroker, p rawProducer) {
 		p.end(true, kerr.InvalidTxnState)
 		for i, commit := range []bool{true, false} {
 			p.open(fmt.Sprint("a", i), fmt.Sprint("b", i))
@@ -168,11 +168,11 @@ func TestEndTxnAppliesToRecordsAndOffsets(t *testing.T) {
 				t.Errorf("the group is at %d, want 1", got)
 			}
 		}
-	})
+	}))
 }
 
 func TestFencedProducerGetsCodeOfItsVersion(t *testing.T) {
-	withProducer(t, func(t *testing.T, b *testBroker, old rawProducer) {
+	synctest.Test(t, withProducer(func(t *testing.T, b *testBroker, old rawProducer) {
 		old.open("zombie")
 		p := b.dial().initProducer("id", nil)
 		b.wantSettled()
@@ -192,11 +192,11 @@ func TestFencedProducerGetsCodeOfItsVersion(t *testing.T) {
 		old.end(true, kerr.InvalidProducerIDMapping)
 		p.end(true, nil)
 		b.wantSettled("new")
-	})
+	}))
 }
 
 func TestDelayedEndTxnDoesNotEndNextTransaction(t *testing.T) {
-	withProducer(t, func(_ *testing.T, b *testBroker, abandoned rawProducer) {
+	synctest.Test(t, withProducer(func(_ *testing.T, b *testBroker, abandoned rawProducer) {
 		abandoned.open("first")
 		p := abandoned.reconnect(b)
 		p.end(true, kerr.CoordinatorLoadInProgress, nil)
@@ -204,11 +204,11 @@ func TestDelayedEndTxnDoesNotEndNextTransaction(t *testing.T) {
 		abandoned.end(true, kerr.CoordinatorLoadInProgress)
 		p.end(false, nil)
 		b.wantSettled("first")
-	})
+	}))
 }
 
 func TestOverdueTransactionIsAborted(t *testing.T) {
-	withProducer(t, func(t *testing.T, b *testBroker, p rawProducer) {
+	synctest.Test(t, withProducer(func(t *testing.T, b *testBroker, p rawProducer) {
 		p.open("a", "b")
 		time.Sleep(rawProducerTimeout - time.Second)
 		p.write(0, "in time", nil)
@@ -217,11 +217,11 @@ func TestOverdueTransactionIsAborted(t *testing.T) {
 		p.write(0, "late", kerr.InvalidProducerEpoch)
 		expectCode(t, p.addIn(3, 0)[0].ErrorCode, kerr.ProducerFenced)
 		p.end(true, kerr.ProducerFenced)
-	})
+	}))
 }
 
 func TestLateBeginIsAbortedByItsPartition(t *testing.T) {
-	withProducer(t, func(t *testing.T, b *testBroker, p rawProducer) {
+	synctest.Test(t, withProducer(func(t *testing.T, b *testBroker, p rawProducer) {
 		p.open("a")
 		open, err := b.node.KafkaTxns.Unfinished(t.Context())
 		check(t, err)
@@ -236,9 +236,10 @@ func TestLateBeginIsAbortedByItsPartition(t *testing.T) {
 		p.write(1, "stray", nil)
 		p.open("b")
 		time.Sleep(5 * time.Second)
+		p.write(1, "stray", kerr.InvalidTxnState)
 		p.end(true, nil)
 		b.wantSettled("a", "b")
-	})
+	}))
 }
 
 // The group's marker fails, and the broker restarts. Another transaction stays open, as that of a Flink checkpoint does.
@@ -271,7 +272,7 @@ func TestDecidedAndOpenTransactionsSurviveRestart(t *testing.T) {
 }
 
 func TestTransactionOutlivesItsTopic(t *testing.T) {
-	withProducer(t, func(t *testing.T, b *testBroker, p rawProducer) {
+	synctest.Test(t, withProducer(func(t *testing.T, b *testBroker, p rawProducer) {
 		p.open("a")
 		b.dial().initProducer("forgotten", nil).open("b")
 		check(t, b.node.Topics.Admin().DeleteTopic(t.Context(), "t"))
@@ -281,7 +282,7 @@ func TestTransactionOutlivesItsTopic(t *testing.T) {
 		time.Sleep(rawProducerTimeout + 11*time.Second)
 		p.wantTxns(allTxns, "forgotten=CompleteAbort id=CompleteCommit")
 		b.wantSettled()
-	})
+	}))
 }
 
 func TestBadTransactionalRequestStoresNothing(t *testing.T) {
@@ -327,7 +328,7 @@ func TestBadTransactionalRequestStoresNothing(t *testing.T) {
 }
 
 func TestTransactionalIDsAreLimitedAndExpire(t *testing.T) {
-	withProducer(t, func(_ *testing.T, b *testBroker, p rawProducer) {
+	synctest.Test(t, withProducer(func(_ *testing.T, b *testBroker, p rawProducer) {
 		p.open("a")
 		idle := p.initProducer("idle", nil)
 		p.initProducer("third", kerr.PolicyViolation)
@@ -344,11 +345,11 @@ func TestTransactionalIDsAreLimitedAndExpire(t *testing.T) {
 		b.wantSettled("a")
 	}, func(cfg *node.Config, _ *kafka.Config) {
 		cfg.KafkaTxns = kafkatxns.Limits{MaxIDs: 2, Lifetime: 10 * time.Second}
-	})
+	}))
 }
 
 func TestReadOnlyClusterKeepsTransactionOpen(t *testing.T) {
-	withProducer(t, func(t *testing.T, b *testBroker, p rawProducer) {
+	synctest.Test(t, withProducer(func(t *testing.T, b *testBroker, p rawProducer) {
 		done := b.dial().initProducer("done", nil)
 		done.open("a")
 		done.end(true, nil)
@@ -362,7 +363,7 @@ func TestReadOnlyClusterKeepsTransactionOpen(t *testing.T) {
 			p.initProducer("new", want)
 		}
 		b.wantSettled("a", "b")
-	})
+	}))
 }
 
 func TestTransactionsNeedAllNodesUpgraded(t *testing.T) {

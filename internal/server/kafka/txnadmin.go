@@ -12,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// maxTxnListingBytes limits the memory of a response that lists transactional IDs, their partitions or a partition's producers.
-const maxTxnListingBytes = 128 << 20
+// maxTxnListingBytes limits the size of a response that lists transactional IDs, their partitions or a partition's producers.
+const maxTxnListingBytes = 64 << 20
 
 // txnListing reserves the memory of such a response as it grows. It is safe for concurrent use.
 type txnListing struct {
@@ -26,10 +26,10 @@ type txnListing struct {
 func (l *txnListing) grow(n int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.bytes += 2 * n; l.bytes > maxTxnListingBytes {
+	if l.bytes += n; l.bytes > maxTxnListingBytes {
 		return newError(kerr.PolicyViolation, "the response would exceed %d MiB: filter by state, or ask for less at a time", maxTxnListingBytes>>20)
 	}
-	return l.k.reserveResponse(l.bytes)
+	return l.k.reserveResponse(2 * l.bytes)
 }
 
 // listedBytes is the size of an ID or a producer in a response, without its name.

@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"reflect"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -10,7 +11,7 @@ import (
 )
 
 func TestTransactionsAreListedAndDescribed(t *testing.T) {
-	withProducer(t, func(t *testing.T, b *testBroker, p rawProducer) {
+	synctest.Test(t, withProducer(func(t *testing.T, b *testBroker, p rawProducer) {
 		done := b.dial().initProducer("done", nil)
 		done.open("a")
 		done.end(true, nil)
@@ -42,11 +43,11 @@ func TestTransactionsAreListedAndDescribed(t *testing.T) {
 		if want := (map[int64]int64{done.producer: -1, p.producer: 1}); !reflect.DeepEqual(starts, want) {
 			t.Errorf("the transactions start at %v, want %v", starts, want)
 		}
-	})
+	}))
 }
 
 func TestAbortMarkerForOnePartitionAbortsWholeTransaction(t *testing.T) {
-	withProducer(t, func(t *testing.T, b *testBroker, p rawProducer) {
+	synctest.Test(t, withProducer(func(t *testing.T, b *testBroker, p rawProducer) {
 		mark := func(epoch int16, commit bool) int16 {
 			return roundTrip[*kmsg.WriteTxnMarkersResponse](b.dial(), &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{
 				ProducerID: p.producer, ProducerEpoch: epoch, Committed: commit,
@@ -61,5 +62,5 @@ func TestAbortMarkerForOnePartitionAbortsWholeTransaction(t *testing.T) {
 		expectCode(t, mark(p.epoch, false), nil)
 		b.wantSettled()
 		p.end(true, kerr.ProducerFenced)
-	})
+	}))
 }

@@ -70,7 +70,7 @@ func runTransactions(t *testing.T, c *kgo.Client, id int) (committed []string) {
 }
 
 func TestProducerThatOutlivesRestoreIsFenced(t *testing.T) {
-	withProducer(t, func(t *testing.T, original *testBroker, p rawProducer) {
+	synctest.Test(t, withProducer(func(t *testing.T, original *testBroker, p rawProducer) {
 		done := original.dial().initProducer("done", nil)
 		done.open("a", "b")
 		done.end(true, nil)
@@ -90,11 +90,11 @@ func TestProducerThatOutlivesRestoreIsFenced(t *testing.T) {
 		next.open("c")
 		next.end(true, nil)
 		b.wantSettled("a", "b", "c")
-	})
+	}))
 }
 
 func TestAbandonedTransactionalIDsFreeMemoryAndDisk(t *testing.T) {
-	withProducer(t, func(t *testing.T, b *testBroker, p rawProducer) {
+	synctest.Test(t, withProducer(func(t *testing.T, b *testBroker, p rawProducer) {
 		entries, err := b.node.Topics.LookupName(statestore.CatalogName(kafkatxns.Topic))
 		check(t, err)
 		usage := func() (memory int64, disk uint64) {
@@ -111,5 +111,5 @@ func TestAbandonedTransactionalIDsFreeMemoryAndDisk(t *testing.T) {
 		}
 	}, func(cfg *node.Config, _ *kafka.Config) {
 		cfg.KafkaTxns.Lifetime, cfg.EraseDeadline = time.Minute, 20*time.Minute
-	})
+	}))
 }
