@@ -11,14 +11,25 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/rewriteplan"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 )
 
 // Records iterates over a topic's user batches in append-time order, with child ranges after their parents. A
 // batch is valid only until the next iteration. It may be thinned, and lacks the records of unfinished erasures.
+// A batch of a Kafka transaction whose outcome the segment does not show is an error.
 func (d *Repository) Records(ctx context.Context, a *Summary, t *catalog.Topic) iter.Seq2[*batch.Reader, error] {
+	return d.CommittedRecords(ctx, a, t, nil)
+}
+
+// CommittedRecords is like Records for ranges of one partition. The batches that its view has aborted become holes.
+func (d *Repository) CommittedRecords(ctx context.Context, a *Summary, t *catalog.Topic, view *kafkatxn.View) iter.Seq2[*batch.Reader, error] {
 	return func(yield func(*batch.Reader, error) bool) {
 		m := merge{topic: t, ended: map[ident.RangeID]bool{}}
 		m.batches = func(r *catalog.Range) iter.Seq2[[]byte, error] { return d.batches(ctx, a, r) }
+		if t.Partitioned() { // first, because a thinned batch no longer names its producer
+			m.batches = withoutAborted(m.batches, rewriteplan.NewTxns(view))
+		}
 		if len(t.Erasures) > 0 {
 			m.batches = withoutErased(m.batches, t.ErasedRecords(t.LastErasure()))
 		}
@@ -44,6 +55,25 @@ func (d *Repository) Records(ctx context.Context, a *Summary, t *catalog.Topic) 
 
 // rangeBatches iterates over the stored batches of a range.
 type rangeBatches func(*catalog.Range) iter.Seq2[[]byte, error]
+
+// withoutAborted replaces the aborted batches with holes.
+func withoutAborted(batches rangeBatches, txns rewriteplan.Txns) rangeBatches {
+	return func(r *catalog.Range) iter.Seq2[[]byte, error] {
+		return func(yield func([]byte, error) bool) {
+			for b, err := range batches(r) {
+				if h, bad := batch.ParseHeader(b); err == nil && bad == nil {
+					var aborted bool
+					if aborted, err = txns.IsAborted(r, &h, b); aborted {
+						b = h.Emptied()
+					}
+				}
+				if !yield(b, err) {
+					return
+				}
+			}
+		}
+	}
+}
 
 // withoutErased removes the erased records from batches.
 func withoutErased(batches rangeBatches, erased *catalog.ErasedRecords) rangeBatches {

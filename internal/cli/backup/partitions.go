@@ -17,11 +17,12 @@ import (
 	"github.com/quirelog/quire/internal/format/kafkabatch"
 	"github.com/quirelog/quire/internal/format/kafkarecords"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/kafkatxn"
 	"github.com/quirelog/quire/internal/state/producers"
 )
 
 // A partitioned topic is restored partition by partition, so that each record keeps its partition and its Kafka offset. The
-// copies that redrives have appended have no offsets, and are left out. The offsets of compacted, erased and lost records
+// copies that redrives have appended have no offsets, and are left out. The offsets of compacted, erased, aborted and lost records
 // stay empty.
 
 const (
@@ -62,7 +63,11 @@ func layoutOf(t *catalog.Topic) (layout client.RestoreLayout) {
 	return layout
 }
 
-func (r *topicRestore) restorePartitions(ctx context.Context, t *catalog.Topic, c *Copy) error {
+func (r *topicRestore) restorePartitions(ctx context.Context, t *catalog.Topic, unpacked *scratchBroker, c *Copy) error {
+	views, err := r.finalViews(ctx, t, unpacked)
+	if err != nil {
+		return err
+	}
 	var mu sync.Mutex
 	advance := func(ctx context.Context, bytes uint32) error {
 		mu.Lock()
@@ -77,7 +82,7 @@ func (r *topicRestore) restorePartitions(ctx context.Context, t *catalog.Topic, 
 			return nil
 		}
 		w := newPartitionWriter(admin, c.As, partition, next[partition], r.canSkipOffsets())
-		err := r.restoreLink(ctx, t, link, w, advance)
+		err := r.restoreLink(ctx, t, link, views[partition], w, advance)
 		mu.Lock()
 		defer mu.Unlock()
 		if c.Records, next[partition] = c.Records+w.records, w.next; w.shifted {
@@ -100,18 +105,18 @@ func (r *topicRestore) restorePartitions(ctx context.Context, t *catalog.Topic, 
 	for i, p := range partitions {
 		group.Go(func() error { return restore(ctx, i, p) })
 	}
-	err := group.Wait()
+	err = group.Wait()
 	slices.Sort(c.Shifted)
 	return err
 }
 
 // restoreLink copies one range of a partition, and calls advance with the size of each batch.
 func (r *topicRestore) restoreLink(
-	ctx context.Context, t *catalog.Topic, link *catalog.Range, w *partitionWriter, advance func(context.Context, uint32) error,
+	ctx context.Context, t *catalog.Topic, link *catalog.Range, view *kafkatxn.View, w *partitionWriter, advance func(context.Context, uint32) error,
 ) error {
 	alone := *t
 	alone.Ranges = []*catalog.Range{link}
-	for b, err := range r.Records(ctx, r.about, &alone) {
+	for b, err := range r.CommittedRecords(ctx, r.about, &alone, view) {
 		if err != nil {
 			return err
 		}

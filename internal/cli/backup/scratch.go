@@ -14,7 +14,9 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/kafkatxns"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/rewrite"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -33,7 +35,7 @@ type scratchBroker struct {
 	dir    string
 }
 
-// unpack starts a broker with t and the given internal topics. It removes no records of t.
+// unpack starts a broker with t and the given internal topics. It removes no records of t, and has no unfinished Kafka transaction.
 func (r *topicRestore) unpack(ctx context.Context, t *catalog.Topic, stores []string) (_ *scratchBroker, err error) {
 	alone, settings := *t, nonDefaultSettings(t.Settings)
 	if t.Settings.Compact {
@@ -55,13 +57,17 @@ func (r *topicRestore) unpack(ctx context.Context, t *catalog.Topic, stores []st
 		switch {
 		case other.ID == t.ID:
 			return &alone
-		case isStore(other, stores):
+		case isStore(other, stores), t.Partitioned() && other.Name == statestore.CatalogName(kafkatxns.Topic):
 			return other
 		}
 		return nil
 	}})
 	if err == nil {
-		s.broker, err = embedded.Open(node.Config{Dir: data, FS: r.to.ScratchFS})
+		// After a replacement, the broker would forget aborts that the backup's segments still need.
+		s.broker, err = embedded.Open(node.Config{Dir: data, FS: r.to.ScratchFS, Rewrite: rewrite.Limits{Disabled: t.KafkaTxns}})
+	}
+	if err == nil {
+		err = s.endKafkaTxns(ctx)
 	}
 	if err == nil {
 		s.Client, err = client.Dial(ctx, embedded.Addr, client.WithDialer(func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -177,7 +177,7 @@ func (r *topicRestore) restoreTopic(ctx context.Context, t *catalog.Topic) (c Co
 func (r *topicRestore) complete(ctx context.Context, t *catalog.Topic, made client.Topic, c *Copy) error {
 	readers := r.holdReaders(ctx, t, c)
 	defer readers.from.close()
-	if err := r.fill(ctx, t, c); err != nil {
+	if err := r.fill(ctx, t, readers.from, c); err != nil {
 		return err
 	}
 	readers.position(ctx)
@@ -188,13 +188,14 @@ func (r *topicRestore) complete(ctx context.Context, t *catalog.Topic, made clie
 	return nil
 }
 
-func (r *topicRestore) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err error) {
+// fill copies the records of t. unpacked is nil unless a scratch broker has t already.
+func (r *topicRestore) fill(ctx context.Context, t *catalog.Topic, unpacked *scratchBroker, c *Copy) (err error) {
 	if t.Type != catalog.Log {
 		c.Records, err = r.restoreKeys(ctx, t, c.As)
 		return err
 	}
 	if t.Partitioned() {
-		return r.restorePartitions(ctx, t, c)
+		return r.restorePartitions(ctx, t, unpacked, c)
 	}
 	streams, err := r.indexStreams(ctx, t)
 	if err != nil {
