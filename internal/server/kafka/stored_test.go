@@ -60,7 +60,7 @@ func (c rawConn) fetchBatches(req *kmsg.FetchRequest) (batches []kmsg.RecordBatc
 }
 
 func (b *testBroker) nativeClient() *client.Client {
-	server, err := native.New(api.New(api.Config{Backend: api.NodeBackend(b.node)}), native.Config{})
+	server, err := native.New(api.New(api.Config{Backend: api.NodeBackend(b.node), Eraser: b.node.Eraser}), native.Config{})
 	check(b.t, err)
 	ln := b.network.Listen("broker:7420")
 	go func() { _ = server.Serve(ln) }()
