@@ -313,14 +313,15 @@ func (s *State) LimitOffsets(topic ident.TopicID, ends []int64) (lowered bool) {
 	return lowered
 }
 
-// Prune drops the offsets of deleted topics and those whose retention has ended. It reports whether there were any.
+// Prune drops the offsets of deleted topics, and the offsets and idle producers whose retention has ended. It reports whether there were any.
 func (s *State) Prune(now Time, deleted func(ident.TopicID) bool) bool {
-	before := len(s.offsets) + len(s.pending)
+	before := len(s.offsets) + len(s.pending) + len(s.producers)
+	s.producers = slices.DeleteFunc(s.producers, func(p *producer) bool { return !p.Open && now.Cluster.Sub(p.used) >= OffsetRetention })
 	s.pending = slices.DeleteFunc(s.pending, func(o pendingOffset) bool { return deleted(o.topic) })
 	s.offsets = slices.DeleteFunc(s.offsets, func(t TopicOffsets) bool {
 		return deleted(t.ID) || now.Cluster.Sub(t.used) >= OffsetRetention && s.Subscribers(t.Name) == 0
 	})
-	if len(s.offsets)+len(s.pending) == before {
+	if len(s.offsets)+len(s.pending)+len(s.producers) == before {
 		return false
 	}
 	s.standalone.trim(s.offsets)

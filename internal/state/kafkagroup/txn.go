@@ -13,7 +13,8 @@ import (
 const (
 	// resolveInterval is how often the entry of an open transaction is read, in case its marker never comes (X6).
 	resolveInterval = 3 * time.Second
-	// producerRetention is how long a producer without an open transaction is remembered. A forgotten one must retry one request.
+	// producerRetention is how long a producer without an open transaction is remembered while new ones arrive. A forgotten
+	// one must retry one request.
 	producerRetention = time.Hour
 	// producerOverhead is an upper bound of the encoded size of a producer without its names.
 	producerOverhead = 64

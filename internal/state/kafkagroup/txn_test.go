@@ -155,6 +155,9 @@ func TestPendingOffsetsOutliveCleanups(t *testing.T) {
 	if w.step(kafkatxn.Commit); len(f.Offsets()) > 0 {
 		t.Error("a deleted topic has offsets")
 	}
+	if f.pass(OffsetRetention); !f.Prune(f.now, nil) || len(f.producers) > 0 {
+		t.Error("the idle producer is remembered")
+	}
 }
 
 func TestOnlyIdleProducersMakeRoom(t *testing.T) {
