@@ -52,7 +52,7 @@ func (s *consumerSet) transfer(from, to string) func(context.Context, *kgo.Clien
 	}
 }
 
-func (s *consumerSet) start(name string, opts ...kgo.Opt) (stop func()) {
+func (s *consumerSet) addConsumer(name string, opts ...kgo.Opt) (stop func()) {
 	c := s.b.client(append(opts, kgo.ConsumerGroup("g"), kgo.OnPartitionsAssigned(s.transfer("", name)), kgo.OnPartitionsRevoked(s.transfer(name, "")))...)
 	ctx, cancel := context.WithCancel(s.b.t.Context())
 	var polling sync.WaitGroup
@@ -101,13 +101,13 @@ func TestBrokerAssignsAndOffsetsSurviveChangeOfProtocol(t *testing.T) {
 					records += 4
 					s.expect(owners, records)
 				}
-				stop := s.start("old", topic)
+				stop := s.addConsumer("old", topic)
 				round("[old old old old]")
 				expectCode(t, b.dial().describeConsumerGroup().ErrorCode, kerr.GroupIDNotFound)
 				stop()
-				stopFirst := s.start("a", topic, kgo.ServerSideBalancer(), kgo.Balancers(balancer))
+				stopFirst := s.addConsumer("a", topic, kgo.ServerSideBalancer(), kgo.Balancers(balancer))
 				round("[a a a a]")
-				stop = s.start("b", topic, kgo.ServerSideBalancer(), kgo.Balancers(balancer))
+				stop = s.addConsumer("b", topic, kgo.ServerSideBalancer(), kgo.Balancers(balancer))
 				round("[a a b b]")
 				if g := b.dial().describeConsumerGroup(); g.State != "Stable" || g.AssignorName != assignor || len(g.Members) != 2 {
 					t.Errorf("the group is %+v", g)
@@ -115,7 +115,7 @@ func TestBrokerAssignsAndOffsetsSurviveChangeOfProtocol(t *testing.T) {
 				stopFirst()
 				round("[b b b b]")
 				stop()
-				defer s.start("old", topic)()
+				defer s.addConsumer("old", topic)()
 				round("[old old old old]")
 			})
 		})
@@ -128,7 +128,7 @@ func TestPatternFollowsTopics(t *testing.T) {
 		b.groupTopic("other", 1)
 		b.groupTopic("orders-1", 1) // franz-go does not join before it has seen a match itself
 		s := b.consumerSet()
-		defer s.start("a", kgo.ServerSideBalancer(), kgo.ConsumeRegex(), kgo.ConsumeTopics("^orders-"))()
+		defer s.addConsumer("a", kgo.ServerSideBalancer(), kgo.ConsumeRegex(), kgo.ConsumeTopics("^orders-"))()
 		s.expect("[a]", 0)
 		b.groupTopic("orders-2", 1)
 		b.fill("orders-2", 1, 2)
@@ -150,7 +150,7 @@ func TestStaticConsumerKeepsEpoch(t *testing.T) {
 		s, admin := b.consumerSet(), b.dial()
 		for i := range 2 {
 			b.fill("orders", 1, 1)
-			stop := s.start("a", kgo.ServerSideBalancer(), kgo.ConsumeTopics("orders"), kgo.InstanceID("pod"))
+			stop := s.addConsumer("a", kgo.ServerSideBalancer(), kgo.ConsumeTopics("orders"), kgo.InstanceID("pod"))
 			s.expect("[a]", i+1)
 			stop()
 		}
