@@ -24,6 +24,8 @@ var scenarios = []struct {
 	{"limits", playLimits},
 	{"burst", playBursts},
 	{"seek", playSeeks},
+	{"times", playAppendTimes},
+	{"management", playManagement},
 	{"retention", playRetention},
 	{"compaction", playCompaction},
 	{"partitions", playAddedPartitions},
