@@ -14,7 +14,8 @@
 //   admin BROKERS TOPIC                  prints one line for each request on stdin; admin.test.js has the requests
 //
 // A login is a set of environment variables. KAFKA_CA is the file of the brokers' CA, and enables TLS. KAFKA_USER and
-// KAFKA_PASSWORD are for SASL/PLAIN, and KAFKA_CERTIFICATE is a PEM file with a client certificate and its key.
+// KAFKA_PASSWORD are for SASL, and KAFKA_CERTIFICATE is a PEM file with a client certificate and its key.
+// KAFKA_MECHANISM replaces PLAIN. For OAUTHBEARER, KAFKA_TOKEN_URL is the token endpoint of the identity provider.
 import assert from 'node:assert/strict';
 import { fileURLToPath } from 'node:url';
 import { lines, run } from './process.js';
@@ -64,11 +65,12 @@ export const libraries = [
 	library('kafka-python', ['python', here('driver.py'), 'kafka-python']),
 ];
 
-function kcatCommand(brokers, { KAFKA_CA: ca, KAFKA_CERTIFICATE: certificate, KAFKA_USER: user, KAFKA_PASSWORD: password } = {}) {
+function kcatCommand(brokers, login = {}) {
+	const { KAFKA_CA: ca, KAFKA_CERTIFICATE: certificate, KAFKA_USER: user, KAFKA_PASSWORD: password, KAFKA_MECHANISM: mechanism = 'PLAIN' } = login;
 	const settings = {
 		...(ca && { 'security.protocol': 'SSL', 'ssl.ca.location': ca }),
 		...(certificate && { 'ssl.certificate.location': certificate, 'ssl.key.location': certificate }),
-		...(user && { 'security.protocol': 'SASL_SSL', 'sasl.mechanism': 'PLAIN', 'sasl.username': user, 'sasl.password': password }),
+		...(user && { 'security.protocol': 'SASL_SSL', 'sasl.mechanism': mechanism, 'sasl.username': user, 'sasl.password': password }),
 	};
 	return ['kcat', '-b', brokers, ...Object.entries(settings).flatMap((pair) => ['-X', pair.join('=')])];
 }

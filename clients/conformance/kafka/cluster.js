@@ -35,7 +35,7 @@ export class Cluster {
 	#admin;
 
 	/** Starts the nodes. With clientCA, the file of a CA for client certificates, they require TLS and a login. */
-	async start({ clientCA } = {}) {
+	async start({ clientCA, flags = [] } = {}) {
 		this.#dir = await mkdtemp(join(tmpdir(), 'quire-kafka-'));
 		await run([process.env.QUIRE, 'config', 'secrets', this.#secret('')]);
 		this.ca = this.#secret('ca.crt');
@@ -52,7 +52,7 @@ export class Cluster {
 		await Promise.all(
 			kafka.map(async (address, i) => {
 				const own = ['--node', `n${i + 1}`, '--kafka', address, '--peer', peer[i], '--listen', native[i], '--http', http[i]];
-				this.#nodes.set(address, await Broker.create(...own, ...shared));
+				this.#nodes.set(address, await Broker.create(...own, ...shared, ...flags));
 			}),
 		);
 		await this.#untilAllListed();

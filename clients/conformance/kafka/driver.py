@@ -34,8 +34,11 @@ def confluent_settings(brokers: str) -> dict[str, str]:
     if certificate := os.getenv("KAFKA_CERTIFICATE"):
         settings |= {"ssl.certificate.location": certificate, "ssl.key.location": certificate}
     if user := os.getenv("KAFKA_USER"):
-        settings |= {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN"}
+        settings |= {"security.protocol": "SASL_SSL", "sasl.mechanism": os.getenv("KAFKA_MECHANISM", "PLAIN")}
         settings |= {"sasl.username": user, "sasl.password": os.environ["KAFKA_PASSWORD"]}
+        if url := os.getenv("KAFKA_TOKEN_URL"):
+            oidc = {"method": "oidc", "token.endpoint.url": url, "client.id": user, "client.secret": "unused"}
+            settings |= {f"sasl.oauthbearer.{name}": value for name, value in oidc.items()}
     return settings
 
 
@@ -142,7 +145,7 @@ def kafka_python_settings(brokers: str) -> dict[str, object]:
     if certificate := os.getenv("KAFKA_CERTIFICATE"):
         settings |= {"ssl_certfile": certificate, "ssl_keyfile": certificate}
     if user := os.getenv("KAFKA_USER"):
-        settings |= {"security_protocol": "SASL_SSL", "sasl_mechanism": "PLAIN"}
+        settings |= {"security_protocol": "SASL_SSL", "sasl_mechanism": os.getenv("KAFKA_MECHANISM", "PLAIN")}
         settings |= {"sasl_plain_username": user, "sasl_plain_password": os.environ["KAFKA_PASSWORD"]}
     return settings
 

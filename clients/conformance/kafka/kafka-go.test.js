@@ -22,14 +22,9 @@ const EXPECTED_FAILURES = {
 		'TestClientTxnOffsetCommit',
 	],
 	'it needs segments of 200 bytes to start a compaction, and Quire has at least 64 KiB': ['TestReaderReadCompactedMessage'],
-	'Quire has no SCRAM': ['TestAlterUserScramCredentials', 'TestDescribeUserScramCredentials'],
+	'Kafka clients cannot set SCRAM credentials': ['TestAlterUserScramCredentials', 'TestDescribeUserScramCredentials'],
 	'Kafka clients cannot manage ACLs': ['TestClientCreateACLs', 'TestClientDeleteACLs', 'TestClientDescribeACLs'],
 	'Kafka clients cannot manage quotas': ['TestClientAlterClientQuotas'],
-	'Kafka clients cannot reassign partitions': [
-		'TestClientAlterPartitionReassignments',
-		'TestClientAlterPartitionReassignmentsMultiTopics',
-		'TestClientListPartitionReassignments',
-	],
 	'the check for the deleted topic creates it again, which Quire completes before it responds, and Kafka afterwards': [
 		'TestConn/test_delete_topics',
 		'TestConn/test_delete_topics_with_an_invalid_topic',

@@ -9,7 +9,7 @@ const pem = certificate && readFileSync(certificate);
 const kafka = new kafkajs.Kafka({
 	brokers: brokers.split(','),
 	ssl: ca && { ca: readFileSync(ca), cert: pem, key: pem },
-	sasl: username && { mechanism: 'plain', username, password },
+	sasl: username && { mechanism: process.env.KAFKA_MECHANISM ?? 'plain', username, password },
 	logLevel: kafkajs.logLevel.WARN, // at the default level, kafkajs logs to stdout
 });
 

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
 )
 
 var franzCodecs = map[string]kgo.CompressionCodec{
@@ -24,7 +23,7 @@ type franzClient struct {
 func (c franzClient) connect(opts ...kgo.Opt) (*kgo.Client, error) {
 	opts = append(opts, kgo.SeedBrokers(c.brokers...), kgo.DialTLSConfig(c.login.tls))
 	if c.login.user != "" {
-		opts = append(opts, kgo.SASL(plain.Auth{User: c.login.user, Pass: c.login.password}.AsMechanism()))
+		opts = append(opts, kgo.SASL(c.login.franzMechanism()))
 	}
 	return kgo.NewClient(opts...)
 }

@@ -78,9 +78,18 @@ final class Driver {
 			settings.put("ssl.keystore.location", env.get("KAFKA_CERTIFICATE"));
 		}
 		if (env.containsKey("KAFKA_USER")) {
-			var login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"%s\" password=\"%s\";";
+			var mechanism = env.getOrDefault("KAFKA_MECHANISM", "PLAIN");
+			var login = "org.apache.kafka.common.security." + switch (mechanism) {
+				case "PLAIN" -> "plain.PlainLoginModule required username=\"%s\" password=\"%s\";";
+				case "OAUTHBEARER" -> "oauthbearer.OAuthBearerLoginModule required clientId=\"%s\" clientSecret=\"%s\";";
+				default -> "scram.ScramLoginModule required username=\"%s\" password=\"%s\";";
+			};
+			if (env.containsKey("KAFKA_TOKEN_URL")) {
+				settings.put("sasl.oauthbearer.token.endpoint.url", env.get("KAFKA_TOKEN_URL"));
+				settings.put("sasl.login.callback.handler.class", "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler");
+			}
 			settings.put("security.protocol", "SASL_SSL");
-			settings.put("sasl.mechanism", "PLAIN");
+			settings.put("sasl.mechanism", mechanism);
 			settings.put("sasl.jaas.config", login.formatted(env.get("KAFKA_USER"), env.get("KAFKA_PASSWORD")));
 		}
 		return settings;
