@@ -78,7 +78,7 @@ func TestCopyKeepsLogAppendTimes(t *testing.T) {
 			w.check(producer.ProduceSync(w.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
 			_, err = w.quire.Admin().AlterTopic(w.Context(), "orders", map[string]string{"kafka-configs": "message.timestamp.type=LogAppendTime"})
 			w.check(err)
-			time.Sleep(time.Second)
+			<-time.After(time.Second)
 		}
 		w.run(config{Into: "copy"})
 		w.check(producer.ProduceSync(w.Context(), &kgo.Record{Topic: "copy"}).FirstErr())
