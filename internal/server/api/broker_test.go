@@ -19,11 +19,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/auth/quota"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/authz"
@@ -46,6 +48,7 @@ type testBroker struct {
 	service             *api.Service
 	backend             api.Backend
 	guard               *authz.Guard
+	entries             authz.Catalog
 	native, http, redis *pipeListener
 	kafka               *pipeListener
 	// partitioned makes createTopic create logs that Kafka clients can use.
@@ -74,6 +77,7 @@ func startBroker(t *testing.T) *testBroker {
 	b.auditFile, err = os.Open(path)
 	check(t, err)
 	t.Cleanup(func() { _ = b.auditFile.Close() })
+	b.entries = n.Access
 	b.guard = authz.New(authz.Config{
 		Catalog: n.Access, Tenants: n.Tenants, Clock: time.Now, Log: log, Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true, Audit: audit,
 	})
@@ -147,19 +151,27 @@ func (b *testBroker) createTopic(name string, op *operation) {
 }
 
 // createIdentity returns the login of a new identity. Unless it is an administrator, all its rates are one per second.
+// It writes the entry itself, because deriving thousands of SCRAM verifiers would take most of the tests' time.
 func (b *testBroker) createIdentity(who identity, topic string) string {
-	q := &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Name: who.right + who.role + "-" + topic}
+	name, token := who.right+who.role+"-"+topic, acl.NewToken([32]byte{})
+	stored := acl.Identity{Backup: who.role == acl.RoleBackup, Tokens: []acl.Token{{Hash: acl.HashOf(token), Verifier: "unused", Used: time.Now()}}}
 	if who.role != "" {
-		q.Roles = []string{who.role}
+		stored.Roles = []string{who.role}
 	} else {
-		q.Allow = []string{who.right + ":" + topic}
+		rule, err := acl.ParseRule(who.right + ":" + topic)
+		check(b.t, err)
+		stored.Rules = []acl.Rule{rule}
 	}
+	var err error
 	if who.role != "admin" {
-		q.Quota = map[string]uint64{"write-records": 1, "write-bytes": 1, "read-bytes": 1}
+		stored.Quota, err = stored.Quota.With(map[string]uint64{"write-records": 1, "write-bytes": 1, "read-bytes": 1})
+		check(b.t, err)
 	}
-	res, err := b.admin.Admin().Access(b.t.Context(), q)
+	_, change, _ := b.entries.AccessEntries()
+	check(b.t, b.entries.PutAccess(b.t.Context(), catalog.Access{Name: acl.IdentityEntry + name, Value: stored.Encode()}, change))
+	_, err = b.guard.Bootstrap(b.t.Context(), nil) // also loads the entry
 	check(b.t, err)
-	return res.Login
+	return acl.Credential(name, token)
 }
 
 // outcome returns the effects of the request that has just ended with code.
