@@ -30,8 +30,8 @@ type Diagnosis struct {
 	more *[]diagnosis.Finding // a pointer keeps the type comparable
 }
 
-// More returns the further problems of a group or queue, the most severe first. Their causes are "records_missed",
-// "retention_near" and "handler_hung". If there is no other problem, the first of them is the diagnosis itself.
+// More returns the further problems of a group or queue, the most severe first. Their causes include "records_missed",
+// "retention_near", "handler_hung" and "kafka_transaction". If there is no other problem, the first of them is the diagnosis itself.
 func (d Diagnosis) More() (more []Diagnosis) {
 	if d.more == nil {
 		return nil

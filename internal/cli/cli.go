@@ -105,6 +105,7 @@ func (a *app) root() *cobra.Command {
 		a.groupCommand(),
 		a.queueCommand(),
 		a.commitCommand(),
+		a.kafkaTxnCommand(),
 		a.allReadersCommand(),
 		a.withTopicCompletion(a.whyCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.accessCommand(), a.tenantCommand(),

@@ -49,13 +49,18 @@ func TestStdoutErrorFailsExceptForClosedPipe(t *testing.T) {
 // broker runs a broker in this process and returns its address.
 func broker(t *testing.T) string {
 	t.Helper()
+	return brokerWithKafka(t, daemon.KafkaConfig{}).Native.String()
+}
+
+func brokerWithKafka(t *testing.T, kafka daemon.KafkaConfig) daemon.Addresses {
+	t.Helper()
 	store := storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}
 	ctx, stop := context.WithCancel(t.Context())
-	ready, ended := make(chan string, 1), make(chan error, 1)
+	ready, ended := make(chan daemon.Addresses, 1), make(chan error, 1)
 	go func() {
 		ended <- daemon.Run(ctx, daemon.Config{
 			Node: node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: store}, Listen: "127.0.0.1:0",
-			Ready: func(at daemon.Addresses) { ready <- at.Native.String() },
+			Kafka: kafka, Ready: func(at daemon.Addresses) { ready <- at },
 		})
 	}()
 	t.Cleanup(func() {
@@ -70,7 +75,7 @@ func broker(t *testing.T) string {
 	case err := <-ended:
 		ended <- nil
 		t.Fatal(err)
-		return ""
+		return daemon.Addresses{}
 	}
 }
 

@@ -7,6 +7,5 @@ func describeError(e *status.Error) (hint string, exit int) {
 	if e.Reason == status.ReasonObjectNotFound {
 		return "check the name or ID", status.Lookup(status.TopicNotFound).Exit
 	}
-	row := status.Lookup(e.Code)
-	return row.Remedy(), row.Exit
+	return e.Hint(), status.Lookup(e.Code).Exit
 }

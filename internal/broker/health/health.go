@@ -12,9 +12,11 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/clusterops"
+	"github.com/quirelog/quire/internal/broker/kafkatxns"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/repair"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/storage"
@@ -38,6 +40,9 @@ type Config struct {
 	Usage    *UsageMeter
 	// AskRelays returns the responses of the relays of all state stores. The Reporter never passes a pause.
 	AskRelays func(ctx context.Context, pauseMs *uint32) ([]*peerpb.RelayResponse, error)
+	KafkaTxns *kafkatxns.Service
+	// PartitionedName returns the name of a topic, and reports whether it exists and has partitions.
+	PartitionedName func(ident.TopicID) (catalog.Name, bool)
 	// Exposed is set if other hosts can reach the broker without TLS or authentication.
 	Exposed bool
 }

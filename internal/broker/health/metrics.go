@@ -14,9 +14,9 @@ import (
 	"github.com/quirelog/quire/internal/metadata/liveness"
 )
 
-// Collectors returns the metrics of the nodes, the control plane and the ranges. spawn is metrics.Source.Spawn.
+// Collectors returns the metrics of the nodes, the control plane, the ranges and Kafka transactions. spawn is metrics.Source.Spawn.
 func (rp *Reporter) Collectors(spawn func(func(context.Context)) bool) []prometheus.Collector {
-	return []prometheus.Collector{newNodeCollector(rp), rp.rangeSampler(spawn)}
+	return []prometheus.Collector{newNodeCollector(rp), rp.rangeSampler(spawn), newKafkaTxnCollector(rp, spawn)}
 }
 
 // clusterView is what this broker knows about the nodes without asking any of them. The health metrics use it, because

@@ -20,7 +20,7 @@ type problem = quirev1.Problem
 func (s *ClusterStatus) Problems() []*quirev1.Problem {
 	all := slices.Concat(s.faultProblems(), s.controlPlaneProblems(), s.topicProblems(), s.transactionProblems(), s.nodeProblems(),
 		s.stalledMoveProblems(), s.keyMemoryProblems(), s.limitProblems(), s.QuotaProblems, s.erasureProblems(), s.clockProblems,
-		s.bucketProblems, s.rotationProblems, s.warningProblems(), s.compactionProblems(), s.siteProblems())
+		s.bucketProblems, s.rotationProblems, s.warningProblems(), s.compactionProblems(), s.siteProblems(), s.kafkaTxnProblems())
 	slices.SortStableFunc(all, func(a, b *problem) int { return severity(b) - severity(a) })
 	return all[:min(len(all), maxProblems)]
 }

@@ -60,6 +60,8 @@ type ClusterStatus struct {
 	ownFault *liveness.Fault
 	// stuck lists the topics that transactions are waiting for.
 	stuck []*peerpb.StuckTarget
+	// slowTxns has the Kafka transactions that have been open for long, or cannot finish.
+	slowTxns slowTxns
 	// stalled lists the drains and the rebalance that are waiting for an operator.
 	stalled []stalledMove
 	// silent names the live nodes that did not list their segments in time, so that their copies are not counted.
@@ -87,6 +89,8 @@ func (rp *Reporter) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	go func() { usage <- rp.cfg.Usage.clusterUsage(limited) }()
 	stuck := make(chan []*peerpb.StuckTarget, 1)
 	go func() { stuck <- rp.stuckTargets(limited) }()
+	slow := make(chan slowTxns, 1)
+	go func() { slow <- rp.slowKafkaTxns(limited) }()
 	s.Vnodes = rp.cfg.Vnodes.Statuses(limited)
 	s.site = rp.cfg.Control.Site()
 	s.Led = s.Vnodes[catalog.Root].Led
@@ -133,7 +137,7 @@ func (rp *Reporter) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	})
 	totals := rp.summary.update(changes, rp.conditionsOf(nodes, alive, survey))
 	s.stalled = rp.stalledMoves(&s, nodes, survey.Holds)
-	s.Usage, s.stuck = <-usage, <-stuck
+	s.Usage, s.stuck, s.slowTxns = <-usage, <-stuck, <-slow
 	s.rotationProblems = rp.cfg.Usage.rotationProblems(s.Usage)
 	s.Busiest = rp.busiestTopics(s.Usage)
 	s.BucketStatus = rp.bucketStatus(totals.bucket, s.Usage)

@@ -72,6 +72,7 @@ func (um *UsageMeter) local() *quirev1.NodeUsage {
 	um.addBusiestTopics(u)
 	um.addKeyMemory(u)
 	um.addLimitsReached(u)
+	addAbortLimit(u, um.cfg.Topics.LedTxns())
 	u.ErasureDelay = um.cfg.ErasureDelay()
 	um.addCredentials(u)
 	return u

@@ -134,5 +134,6 @@ func (b *Broker) assembleOperations(servers Servers) {
 	b.Health = health.New(health.Config{
 		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Store: b.store, Log: b.log, Name: name,
 		Cluster: b.cluster, Repairer: b.repairer, Vnodes: b.Vnodes, Usage: b.Usage, AskRelays: b.Coordinator.AskRelays, Exposed: cfg.Exposed,
+		KafkaTxns: b.KafkaTxns, PartitionedName: b.Logs.PartitionedName,
 	})
 }

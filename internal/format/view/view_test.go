@@ -91,6 +91,7 @@ func TestViewsMatchGoldenFile(t *testing.T) {
 				WhoamiOf(orEmpty(full, &quirev1.WhoamiResponse{})),
 				AccessPlanOf(orEmpty(full, &quirev1.AccessFileResponse{}), full),
 				ClientLines(orEmpty(full, &quirev1.ListClientsResponse{})),
+				KafkaTransactionsOf(orEmpty(full, &quirev1.KafkaTransactionsResponse{})),
 			} {
 				text, err := json.Marshal(v)
 				if err != nil {

@@ -140,6 +140,8 @@ type TopicBackend interface {
 type HealthBackend interface {
 	ClusterStatus(ctx context.Context) (ClusterStatus, error)
 	DescribeTopic(ctx context.Context, name string) (TopicDescription, error)
+	UnfinishedKafkaTxns(ctx context.Context, fallback *catalog.Topic) ([]*quirev1.KafkaTransaction, error)
+	MeasureKafkaTxns(ctx context.Context, list []*quirev1.KafkaTransaction)
 	Shortages() (disk, keyMemory bool)
 	Liveness(ctx context.Context) *quirev1.ClusterStatusResponse
 }

@@ -114,6 +114,8 @@ func operations() []operation {
 		{name: "delete queue", needs: api.MayManage, audit: "delete group or queue", frame: wire.TypeDeleteReaderRequest, message: &quirev1.DeleteReaderRequest{Queue: "q"}, route: "DELETE" + queue},
 		{name: "reset group", needs: api.MayManage, audit: "reset group", frame: wire.TypeResetGroupRequest, message: &quirev1.ResetGroupRequest{Group: "g", Start: &quirev1.Start{At: &quirev1.Start_End{End: true}}}, route: "POST" + group + "/reset", body: `{"to":"end"}`, redis: "XGROUP SETID KEY r $"},
 		{name: "delete group", needs: api.MayManage, audit: "delete group or queue", frame: wire.TypeDeleteReaderRequest, message: &quirev1.DeleteReaderRequest{Group: "g"}, route: "DELETE" + group, redis: "XGROUP DESTROY KEY g"},
+		{name: "list Kafka transactions", needs: api.MayDescribe, frame: wire.TypeKafkaTransactionsRequest, message: &quirev1.KafkaTransactionsRequest{}, route: "GET /v1/kafka-transactions?topic=TOPIC"},
+		{name: "abort Kafka transaction", needs: api.MayManage, audit: "abort kafka transaction", frame: wire.TypeAbortKafkaTransactionRequest, message: &quirev1.AbortKafkaTransactionRequest{Reference: "1-1"}, route: "POST /v1/kafka-transactions/1-1/abort"},
 
 		{name: "cluster status", needs: api.MayMonitor, frame: wire.TypeClusterStatusRequest, message: &quirev1.ClusterStatusRequest{}, route: "GET /v1/cluster"},
 		{name: "list clients", needs: api.MayMonitor, frame: wire.TypeListClientsRequest, message: &quirev1.ListClientsRequest{}, route: "GET /v1/cluster/clients"},

@@ -52,6 +52,7 @@ var Operations = []*Operation{
 	pauseOperation("group", true, "Resume a paused group"),
 	deleteOperation("queue", "Delete a queue and its dead letters"),
 	deleteOperation("group", "Delete a group"),
+	ListKafkaTransactions, DescribeKafkaTransaction, AbortKafkaTransaction,
 
 	DescribeCluster, ListClients, closeClient, ExportAccess, ApplyAccess,
 	bind(Operation{

@@ -76,6 +76,10 @@ func (a Admin) serve(ctx context.Context, req wire.Message) (wire.Message, error
 		return ClusterMessage(&cluster), err
 	case *quirev1.ListClientsRequest:
 		return a.ListClients(ctx, m)
+	case *quirev1.KafkaTransactionsRequest:
+		return a.KafkaTransactions(ctx, m)
+	case *quirev1.AbortKafkaTransactionRequest:
+		return a.AbortKafkaTransaction(ctx, m)
 	case *quirev1.AccessRequest:
 		return a.Access(ctx, m)
 	case *quirev1.BackupCatalogRequest:

@@ -84,12 +84,17 @@ func (a Admin) FindReaders(ctx context.Context, req *quirev1.ListReaderLagReques
 	return res, partial, err
 }
 
-// mayViewListed reports whether the client may view the groups and queues of a topic that appears in a broker's
-// listing. If such a name has no tenant, it belongs to the default tenant, whereas a name in a request would belong to
-// the client's tenant.
+// mayViewListed reports whether the client may view the groups and queues of a topic that appears in a broker's listing.
 func (s *Session) mayViewListed(topic string) bool {
-	if name, err := catalog.ParseName(topic); err == nil {
-		topic = name.String()
-	}
+	topic = qualified(topic)
 	return s.allows(s.viewPermission(topic), topic)
+}
+
+// qualified returns the full name of a topic that appears in a broker's listing. If such a name has no tenant, it belongs to the
+// default tenant, whereas a name in a request would belong to the client's tenant.
+func qualified(listed string) string {
+	if name, err := catalog.ParseName(listed); err == nil {
+		return name.String()
+	}
+	return listed
 }

@@ -285,6 +285,7 @@ func adminRoutes() (all []route) {
 	}
 	maps.Copy(custom, browseRoutes())
 	maps.Copy(custom, resetRoutes())
+	maps.Copy(custom, kafkaTransactionRoutes())
 	for _, op := range api.Operations {
 		if op.Route == "" {
 			continue

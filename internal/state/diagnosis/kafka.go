@@ -26,7 +26,8 @@ func KafkaGroup(
 		reader := readerName{"Kafka group", topic, group}
 		r := unlessBucketFails(ctx, src, h, kafkaGroupResult(topic, g), func(p Prober) Read { return p.AtCursor(g.Cursor) })
 		missed := missedFinding(ctx, src, reader, g.Missed, "the consumers continue where their auto.offset.reset says, and their next commit ends this problem")
-		return withFindings(r, missed, retentionFinding(reader, g.Retention)), nil
+		r = withFindings(r, missed, retentionFinding(reader, g.Retention))
+		return behindTxns(ctx, src, r, txnReader{groupStarved(ctx, src, g), group, g.Partitions}), nil
 	})
 	if r.Code == status.ReaderNotFound {
 		r.Do = "check the name with " + command("readers", topic) + "; a Kafka group is listed while it subscribes to the topic or has offsets in it"
@@ -52,6 +53,9 @@ func kafkaGroupResult(topic string, g *quirev1.DescribeGroupResponse) (r Result)
 	case g.KafkaState != "Stable":
 		r.Cause, r.Severity = Rebalancing, Warning
 		r.What = fmt.Sprintf("the Kafka group is in the state %s, and waits for its members to join or for their leader's assignments", g.KafkaState)
+		if g.KafkaState == "Reconciling" {
+			r.What = "the Kafka group is in the state Reconciling, and waits for members to give up or take over partitions"
+		}
 		r.Do = "a rebalance normally takes seconds; if it lasts, look for a member that does not poll, which is removed after its " +
 			"max.poll.interval.ms, or for one that keeps restarting"
 	case g.UncommittedParts > 0 && lag == 0:

@@ -33,33 +33,41 @@ const checkConsumer = "check the consumer: it is not fetching, its flow control 
 // the reader's filter. nextMatch reads with it, and is nil if the reader has no filter.
 func Reader(ctx context.Context, topic string, src Source, next, nextMatch Read) (Result, error) {
 	return diagnose(ctx, topic, src, func(health *Health) (Result, error) {
-		found, failure, err := readUnlessBucketFails(ctx, src, health, next)
-		record := "the next record"
-		switch {
-		case failure != nil:
-			return *failure, nil
-		case err != nil:
-			return Result{}, err
-		case found.Gap == nil && found.AppendTime.IsZero():
-			return atEnd(ctx, src, health)
-		case found.Gap == nil && nextMatch != nil:
-			record = "a record that matches the filter"
-			found, err = nextMatch(ctx)
+		r, err := readerResult(ctx, topic, src, health, next, nextMatch)
+		if err != nil {
+			return r, err
 		}
-		switch {
-		case err != nil:
-			return Result{}, err
-		case found.Gap != nil:
-			return behindGap(topic, found.Gap), nil
-		case found.AppendTime.IsZero():
-			return Result{
-				Cause: FilteredOut, What: "there are unread records, but none matches the filter",
-				Do: "check the key or prefix, or remove the filter to read the other records",
-			}, nil
-		}
-		what := fmt.Sprintf("%s was appended at %s and is ready to be read", record, jsonl.Time(found.AppendTime))
-		return Result{Cause: NothingWrong, What: what, Do: checkConsumer}, nil
+		return behindTxns(ctx, src, r, txnReader{starved: func(uint64) bool { return r.Cause != NothingWrong }}), nil
 	})
+}
+
+func readerResult(ctx context.Context, topic string, src Source, health *Health, next, nextMatch Read) (Result, error) {
+	found, failure, err := readUnlessBucketFails(ctx, src, health, next)
+	record := "the next record"
+	switch {
+	case failure != nil:
+		return *failure, nil
+	case err != nil:
+		return Result{}, err
+	case found.Gap == nil && found.AppendTime.IsZero():
+		return atEnd(ctx, src, health)
+	case found.Gap == nil && nextMatch != nil:
+		record = "a record that matches the filter"
+		found, err = nextMatch(ctx)
+	}
+	switch {
+	case err != nil:
+		return Result{}, err
+	case found.Gap != nil:
+		return behindGap(topic, found.Gap), nil
+	case found.AppendTime.IsZero():
+		return Result{
+			Cause: FilteredOut, What: "there are unread records, but none matches the filter",
+			Do: "check the key or prefix, or remove the filter to read the other records",
+		}, nil
+	}
+	what := fmt.Sprintf("%s was appended at %s and is ready to be read", record, jsonl.Time(found.AppendTime))
+	return Result{Cause: NothingWrong, What: what, Do: checkConsumer}, nil
 }
 
 func behindGap(topic string, g *Gap) Result {

@@ -23,7 +23,8 @@ func Group(
 			r = behindObstacle(r, groupObstacle(ctx, src, h))
 		}
 		missed := missedFinding(ctx, src, reader, g.Missed, "this problem ends when a member has accepted the gap and committed past it")
-		return withFindings(r, missed, retentionFinding(reader, g.Retention)), nil
+		r = withFindings(r, missed, retentionFinding(reader, g.Retention))
+		return behindTxns(ctx, src, r, txnReader{starved: groupStarved(ctx, src, g)}), nil
 	})
 }
 
@@ -116,6 +117,7 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 		}
 		r = withFindings(r, missed, unreadable, retentionFinding(reader, q.Retention), hung, suspectFinding(reader, q), conflictFinding(q),
 			rewoundFinding(q))
+		r = behindTxns(ctx, src, r, txnReader{starved: queueStarved(q.Counts)})
 		return withDeadLetters(reader, q, r), nil
 	})
 }
