@@ -2,7 +2,7 @@
 
 /** @import {Problem} from './types.js' */
 
-const unavailable = ['transactions_stuck', 'reader_blocked', 'reader_unknown', 'unchecked', 'recovery_partial'];
+const unavailable = ['transactions_stuck', 'kafka_transaction_stuck', 'reader_blocked', 'reader_unknown', 'unchecked', 'recovery_partial'];
 const leaderless = [...unavailable, 'vnodes_leaderless', 'topics_blocked', 'recovery_old'];
 const withoutNode = [...leaderless, 'no_quorum', 'no_leader', 'topics_under_replicated', 'too_few_zones'];
 const withoutBucket = ['upload_backlog', 'recovery_failing', 'recovery_old', 'reader_blocked'];
@@ -23,6 +23,8 @@ const consequences = {
 	no_leader: leaderless,
 	topics_blocked: unavailable,
 	transactions_stuck: ['reader_blocked'],
+	kafka_transaction_stuck: ['reader_blocked'],
+	kafka_transaction_open: ['kafka_abort_limit', 'reader_stalled', 'reader_behind'],
 	bucket_misconfigured: withoutBucket,
 	bucket_failing: withoutBucket,
 	bucket_object_damaged: ['reader_blocked'],
@@ -38,7 +40,7 @@ const urgency = ['records_missed', 'retention_near', 'reader_blocked', 'reader_s
 /** Reports whether one problem may have caused another. @param {Problem} cause @param {Problem} effect */
 function explains(cause, effect) {
 	if (!consequences[cause.kind ?? '']?.includes(effect.kind ?? '')) return false;
-	if (cause.kind === 'hot_key') return cause.topic === effect.topic;
+	if (cause.kind === 'hot_key' || cause.kind === 'kafka_transaction_open') return cause.topic === effect.topic;
 	return !cause.kind?.startsWith('reader_') || (cause.href !== undefined && cause.href === effect.href);
 }
 

@@ -5,6 +5,7 @@ import { usePoll } from '../lib/poll.js';
 import { topicLink } from '../lib/router.js';
 import { usePermissions } from '../lib/session.js';
 import { html } from '../lib/view.js';
+import { KafkaTransactions } from '../ui/kafkatxns.js';
 import { Badge, Header, Tabs } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { KeysTab } from './keys.js';
@@ -50,6 +51,7 @@ function renderTabs(topic, may, requested) {
 	const tabs = allTabs.filter(([id]) => id !== 'keys' || topic.type !== 'log' || topic.settings.key_index === 'true');
 	const [current, , Tab] = tabs.find(([id]) => id === (requested ?? id)) ?? [];
 	return html`
+		${Number(topic.settings.partitions) > 0 && html`<${KafkaTransactions} topic=${topic.name} />`}
 		<${Tabs} tabs=${tabs.map(([id, label]) => [id, label, topicLink(topic.name, id)])} current=${current} />
 		${Tab ? html`<${Tab} topic=${topic} may=${may} />` : html`<${Empty} title="No such tab">Choose one above.<//>`}`;
 }

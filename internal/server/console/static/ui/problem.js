@@ -8,6 +8,7 @@ import { useSession } from '../lib/session.js';
 import { command } from '../lib/shell.js';
 import { html } from '../lib/view.js';
 import { Command } from './command.js';
+import { KafkaTransactions } from './kafkatxns.js';
 import { Card, Facts } from './page.js';
 import { Loaded, Notice, prose } from './states.js';
 
@@ -39,6 +40,7 @@ export function Diagnosis({ topic, kind, name, seconds }) {
 	const blindSpot = !monitor.allowed && `the nodes were not checked, which needs ${monitor.needs}`;
 	const isBehind = (/** @type {Why} */ w) => w.cause === 'nothing_wrong' && seconds >= lagThreshold;
 	const why = usePoll((signal) => get(path`topics/${topic}/why`, { query: { [kind]: name }, signal }), [topic, kind, name], 3000);
+	const behindTransaction = [why.data, ...(why.data?.more ?? [])].some((f) => f?.cause === 'kafka_transaction');
 	return html`
 		<${Card} title="Why" note="the broker's diagnosis">
 			<${Loaded} from=${why}>
@@ -51,5 +53,6 @@ export function Diagnosis({ topic, kind, name, seconds }) {
 					</div>`}
 			<//>
 			<div class="inset last"><${Command} line=${command('why', [topic], { [kind]: name })} /></div>
-		<//>`;
+		<//>
+		${behindTransaction && html`<${KafkaTransactions} topic=${topic} group=${kind === 'kafka-group' ? name : undefined} />`}`;
 }
