@@ -219,6 +219,26 @@ groups:
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been unfinished for {{ $value | humanizeDuration }}"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quiretransactionsarestuck
+      - alert: QuireKafkaTransactionIsOpen
+        expr: quire_kafka_slow_transaction_age_seconds{state="open"} > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "Kafka transaction {{ $labels.reference }} ({{ $labels.transactional_id }}) has been open for {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirekafkatransactionisopen
+      - alert: QuireKafkaTransactionIsStuck
+        expr: quire_kafka_slow_transaction_age_seconds{state!="open"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Kafka transaction {{ $labels.reference }} ({{ $labels.transactional_id }}) is {{ $labels.state }}, but cannot finish"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirekafkatransactionisstuck
+      - alert: QuireKafkaAbortsPileUp
+        expr: quire_kafka_aborts_fill_ratio > 0.8
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A partition on {{ $labels.instance }} has reached {{ $value | humanizePercentage }} of its limit of aborted Kafka transactions"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirekafkaabortspileup
       - alert: QuireGroupFallsBehind
         expr: >-
           quire_group_lag_records > 10000 and delta(quire_group_lag_records[15m]) > 0 unless quire_group_paused == 1
@@ -330,6 +350,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects requests of Kafka groups at the limit {{ $labels.limit }}"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirelimitskafkagroups
+      - alert: QuireLimitsKafkaTransactions
+        expr: increase(quire_limit_hits_total{limit=~"kafka_transaction.*"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} rejects transactional Kafka producers at the limit {{ $labels.limit }}"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirelimitskafkatransactions
       - alert: QuireMetricsAreIncomplete
         expr: >-
           (quire_measurement_complete == 0 or quire_readers_unmeasured > 0 or quire_kafka_groups_unmeasured > 0)

@@ -87,6 +87,13 @@ var ruleCases = []ruleCase{
 	{"overdue jobs", 12, queueJobs("ready", "5", "0+60"), "QuireQueueIsStalled"},
 	{"growing backlog of one key", 20, queueJobs("blocked", "20000+100", "1"), "QuireQueueFallsBehind"},
 	{"stuck transaction", 2, map[string]string{`quire_transaction_oldest_seconds{}`: "90+60"}, "QuireTransactionsAreStuck"},
+	{"Flink checkpoint of four minutes", 3, map[string]string{
+		`quire_kafka_slow_transaction_age_seconds{state="open"}`: "60+60", `quire_kafka_aborts_fill_ratio{}`: "0.2",
+	}, ""},
+	{"abandoned Kafka transaction", 5, map[string]string{
+		`quire_kafka_slow_transaction_age_seconds{state="open"}`: "60+60", `quire_kafka_aborts_fill_ratio{}`: "0.9",
+	}, "QuireKafkaTransactionIsOpen QuireKafkaAbortsPileUp"},
+	{"missing marker", 6, map[string]string{`quire_kafka_slow_transaction_age_seconds{state="committing"}`: "30+60"}, "QuireKafkaTransactionIsStuck"},
 	{"backlog within retention", 3, map[string]string{
 		`quire_queue_retention_used_ratio{queue="q"}`: "0.7", `quire_queue_missed_records{queue="q",cause="retention"}`: "0",
 	}, ""},
@@ -103,6 +110,7 @@ var ruleCases = []ruleCase{
 	{"expiring certificate", 1, map[string]string{`quire_certificate_expiry_timestamp_seconds{}`: "86400"}, "QuireCertificateEnds"},
 	{"many keys", 6, map[string]string{`quire_key_index_fill_ratio{}`: "0.81"}, "QuireKeyMemoryFillsUp"},
 	{"many producers", 3, map[string]string{`quire_limit_hits_total{limit="producers"}`: "0+1"}, "QuireRejectsProducers"},
+	{"many transactional IDs", 3, map[string]string{`quire_limit_hits_total{limit="kafka_transactional_ids"}`: "0+1"}, "QuireLimitsKafkaTransactions"},
 	{"many Kafka groups", 20, map[string]string{
 		`quire_limit_hits_total{limit="kafka_group_memory"}`: "0+1", `quire_kafka_groups_unmeasured{}`: "1",
 	}, "QuireLimitsKafkaGroups QuireMetricsAreIncomplete"},
