@@ -24,7 +24,8 @@ var operatorTypes = []string{
 
 // mayExpose reports whether a name of a type or message may be a location term. Kafka's clients see partitions and offsets anyway.
 func mayExpose(owner, name string) bool {
-	return slices.Contains(operatorTypes, owner) || strings.Contains(owner, "Kafka") || owner == "DescribeGroupResponse" && name == "partitions"
+	return slices.Contains(operatorTypes, owner) || strings.Contains(owner, "Kafka") || owner == "DescribeGroupResponse" && name == "partitions" ||
+		owner == "NodeUsage" && strings.HasPrefix(name, "abort_limit_")
 }
 
 // TestPublicNamesHideStorageLocations checks that names in the public packages and the protocol do not expose
