@@ -107,7 +107,7 @@ func (k Kafka) TxnProducers(ctx context.Context, list []KafkaTxnPartition, f fun
 }
 
 // AbortTxnIn aborts the transaction that a producer has open in a partition, if any. It does so through the entry and in all
-// participants, because a marker in one partition would tear the transaction. It needs manage on the topic, and is audited.
+// participants, because a marker in one partition would tear the transaction. It needs manage on all its topics, and is audited.
 //
 // The error is producer_fenced for another epoch, and condition_failed if the transaction is committed.
 func (k Kafka) AbortTxnIn(ctx context.Context, topic string, partition int32, of KafkaInstance) error {
@@ -124,9 +124,5 @@ func (k Kafka) AbortTxnIn(ctx context.Context, topic string, partition int32, of
 	if t.Epoch != of.Epoch {
 		return status.New(status.ProducerFenced, "producer %d has the epoch %d, not %d", t.Producer, t.Epoch, of.Epoch)
 	}
-	outcome, err := k.s.backend.KafkaTxns.Abort(ctx, t)
-	if err == nil && outcome != kafkatxn.Abort {
-		err = status.New(status.ConditionFailed, "producer %d has ended its transaction in the meantime", t.Producer)
-	}
-	return k.s.login.Audit("abort kafka transaction", k.s.who.Resolve(topic), err)
+	return k.s.abortTxnAsOperator(ctx, t)
 }
