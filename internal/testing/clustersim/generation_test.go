@@ -36,7 +36,7 @@ func (w *world) createLastingTopics() {
 }
 
 func (g *generation) run(ctx context.Context) {
-	for _, step := range []func(context.Context) error{g.useKeys, g.useProducers, g.useLastingReaders, g.useTopics, g.useRedis, g.useKafka} {
+	for _, step := range []func(context.Context) error{g.useKeys, g.useProducers, g.useLastingReaders, g.useTopics, g.useRedis, g.useKafka, g.useKafkaTxns} {
 		g.w.must(step(ctx))
 	}
 }
@@ -150,4 +150,13 @@ func (g *generation) useKafka(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(c.PollFetches(ctx).Err(), c.CommitUncommittedOffsets(ctx))
+}
+
+// useKafkaTxns commits, aborts and abandons a transaction under a new ID.
+func (g *generation) useKafkaTxns(ctx context.Context) error {
+	c := g.w.kafkaClient(g.name, kgo.DefaultProduceTopic("partitioned"), kgo.TransactionalID(g.name), kgo.TransactionTimeout(txnTimeout))
+	write := func() error {
+		return errors.Join(c.BeginTransaction(), c.ProduceSync(ctx, &kgo.Record{Key: g.key(0), Value: value(1)}).FirstErr())
+	}
+	return errors.Join(write(), c.EndTransaction(ctx, kgo.TryCommit), write(), c.EndTransaction(ctx, kgo.TryAbort), write())
 }

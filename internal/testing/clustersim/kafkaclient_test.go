@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -33,6 +34,12 @@ func (c kafkaClient) Close() error {
 
 // dialKafka returns a client that knows all brokers. The caller must close it.
 func (w *world) dialKafka(host string, opts ...kgo.Opt) kafkaClient {
+	c, err := kgo.NewClient(w.kafkaOptions(host, opts...)...)
+	w.must(err)
+	return kafkaClient{c}
+}
+
+func (w *world) kafkaOptions(host string, opts ...kgo.Opt) []kgo.Opt {
 	seeds := w.addresses(kafkaPort)
 	rand.Shuffle(len(seeds), func(i, j int) { seeds[i], seeds[j] = seeds[j], seeds[i] })
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -44,10 +51,9 @@ func (w *world) dialKafka(host string, opts ...kgo.Opt) kafkaClient {
 		kgo.SeedBrokers(seeds...), kgo.Dialer(dial), kgo.WithLogger(kafkaLog{w, host}), kgo.DisableClientMetrics(), kafkatest.WithDecompressor(),
 		kgo.RequestTimeoutOverhead(kafkaTimeout), kgo.ProduceRequestTimeout(kafkaTimeout), kgo.FetchMaxWait(kafkaTimeout),
 		kgo.MetadataMinAge(500 * time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 250 * time.Millisecond }),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 	}
-	c, err := kgo.NewClient(append(defaults, opts...)...)
-	w.must(err)
-	return kafkaClient{c}
+	return append(defaults, opts...)
 }
 
 // kafkaClient is like dialKafka for a client that is closed with the others.
@@ -75,7 +81,8 @@ func kafkaStatus(err error) error {
 		return nil
 	}
 	code, ok := errors.AsType[*kerr.Error](err)
-	rebalanced := code == kerr.RebalanceInProgress || code == kerr.IllegalGeneration || code == kerr.UnknownMemberID || code == kerr.FencedInstanceID
+	rebalanced := code == kerr.RebalanceInProgress || code == kerr.IllegalGeneration || code == kerr.UnknownMemberID || code == kerr.FencedInstanceID ||
+		code == kerr.FencedMemberEpoch || code == kerr.StaleMemberEpoch || code == kerr.UnreleasedInstanceID
 	if _, lost := errors.AsType[*kgo.ErrDataLoss](err); lost || ok && !code.Retriable && !rebalanced {
 		return status.New(status.Internal, "%v", err)
 	}
@@ -103,7 +110,30 @@ const latestOffset, highestTime = -1, -3
 
 // offsetAt returns the offset of a partition's first record whose time is at least the timestamp, or -1 if there is none.
 func (c kafkaClient) offsetAt(ctx context.Context, topic string, partition int32, timestamp int64) (int64, error) {
+	return c.listOffset(ctx, topic, partition, timestamp, readUncommitted)
+}
+
+const readUncommitted, readCommitted = 0, 1
+
+// expectStableEnd returns an error unless the stable offset of each partition has reached its end.
+func (c kafkaClient) expectStableEnd(ctx context.Context, topic string) error {
+	resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}).RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	for _, p := range resp.Topics[0].Partitions {
+		end, endErr := c.offsetAt(ctx, topic, p.Partition, latestOffset)
+		stable, err := c.listOffset(ctx, topic, p.Partition, latestOffset, readCommitted)
+		if err := errors.Join(endErr, err); err != nil || stable < end {
+			return fmt.Errorf("partition %d of %s is stable up to %d of %d, error %v", p.Partition, topic, stable, end, err)
+		}
+	}
+	return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+}
+
+func (c kafkaClient) listOffset(ctx context.Context, topic string, partition int32, timestamp int64, isolation int8) (int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
+	req.IsolationLevel = isolation
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{
 		Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: partition, Timestamp: timestamp, CurrentLeaderEpoch: -1}},
 	}}
@@ -117,7 +147,7 @@ func (c kafkaClient) offsetAt(ctx context.Context, topic string, partition int32
 
 // committed returns a group's offset in each partition of a topic that has one.
 func (c kafkaClient) committed(ctx context.Context, group, topic string) (map[int32]int64, error) {
-	resp, err := (&kmsg.OffsetFetchRequest{Group: group}).RequestWith(ctx, c)
+	resp, err := (&kmsg.OffsetFetchRequest{Group: group, RequireStable: true}).RequestWith(ctx, c)
 	if err != nil {
 		_, _ = kmsg.NewPtrMetadataRequest().RequestWith(ctx, c) // or franz-go keeps asking a coordinator that has left the cluster
 		return nil, err
@@ -151,6 +181,24 @@ func (c kafkaClient) expectStable(ctx context.Context, group string, partitions 
 	}
 	if g.State != "Stable" || len(owners) != partitions || assigned != partitions {
 		return fmt.Errorf("group %s is %q with error %d, and has %d assignments of %d partitions", group, g.State, g.ErrorCode, assigned, len(owners))
+	}
+	return nil
+}
+
+// expectReconciled is like expectStable for a group in which the broker assigns the partitions.
+func (c kafkaClient) expectReconciled(ctx context.Context, group string, partitions int) error {
+	resp, err := (&kmsg.ConsumerGroupDescribeRequest{Groups: []string{group}}).RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	g, assigned := resp.Groups[0], []int32{}
+	for _, m := range g.Members {
+		for _, t := range m.Assignment.TopicPartitions {
+			assigned = append(assigned, t.Partitions...)
+		}
+	}
+	if g.State != "Stable" || len(assigned) != partitions || len(slices.Compact(slices.Sorted(slices.Values(assigned)))) != partitions {
+		return fmt.Errorf("group %s is %q with error %d, and has assigned %v of %d partitions", group, g.State, g.ErrorCode, assigned, partitions)
 	}
 	return nil
 }

@@ -27,6 +27,7 @@ type logModel struct {
 	places  map[int]kafkaPlace
 	growths []*growth
 	removals
+	kafkaTxns
 }
 
 // unknownPartition stands for the partition that Quire's own hash chooses for a key.
@@ -80,7 +81,8 @@ func (l *logModel) precedes(a, b int) bool {
 func (w *world) modelOf(topic string) *logModel {
 	return &logModel{
 		w: w, topic: topic, rejected: map[int]error{}, writes: map[int]write{}, places: map[int]kafkaPlace{},
-		removals: removals{byKey: map[string][]int{}, erasable: map[string]int{}, erasedAt: map[int]time.Time{}},
+		removals:  removals{byKey: map[string][]int{}, erasable: map[string]int{}, erasedAt: map[int]time.Time{}},
+		kafkaTxns: kafkaTxns{unsettled: map[string]int{}},
 	}
 }
 
@@ -99,7 +101,8 @@ func (l *logModel) next() record.Record {
 // written records the outcome of a's write, and reports whether it succeeded.
 func (l *logModel) written(a *actor, r record.Record, err error) bool {
 	if n := numberOf(r); a.note(err) {
-		l.acked = append(l.acked, n)
+		l.delayed = append(l.delayed, delayedAck{n, len(l.txns)})
+		l.releaseAcks()
 		if entry, ok := l.writes[n]; ok {
 			entry.ackedAt = l.sent
 			l.writes[n] = entry

@@ -36,7 +36,9 @@ func numberOf(r record.Record) int {
 	return number(r.Value)
 }
 
-func (l *logModel) hasHoles() bool { return l.compaction != nil || len(l.erasable) > 0 }
+func (l *logModel) hasHoles() bool {
+	return l.compaction != nil || len(l.erasable) > 0 || l.transactional
+}
 
 // supersedes reports whether record b, if it is stored, may follow record a of its key in one partition, and whether it must.
 func (l *logModel) supersedes(b, a int) (may, must bool) {

@@ -126,21 +126,21 @@ func (p *pipeline) readResponse(b pipelinedBatch) error {
 
 // encodeRequest returns a Produce request whose correlation ID is the number of its first record.
 func (p *pipeline) encodeRequest(b pipelinedBatch) []byte {
+	batch := encodeKafkaBatch(kmsg.RecordBatch{ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1}, p.compressor, b.records)
 	req := kmsg.ProduceRequest{Version: produceVersion, Acks: b.acks, TimeoutMillis: int32(requestTimeout.Milliseconds())}
 	req.Topics = []kmsg.ProduceRequestTopic{{
-		Topic: p.m.topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: b.partition, Records: p.encodeBatch(b.records)}},
+		Topic: p.m.topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: b.partition, Records: batch}},
 	}}
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(p.name)).AppendRequest(nil, &req, int32(numberOf(b.records[0])))
 }
 
-func (p *pipeline) encodeBatch(records []record.Record) []byte {
+// encodeKafkaBatch completes a batch that has only its producer and attributes. compressor may be nil.
+func encodeKafkaBatch(b kmsg.RecordBatch, compressor kgo.Compressor, records []record.Record) []byte {
 	// These are the positions of the ends of the fields Length and CRC.
 	const lengthEnd, crcEnd = 12, 21
 	first := records[0].Time.UnixMilli()
-	b := kmsg.RecordBatch{
-		PartitionLeaderEpoch: -1, Magic: 2, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1,
-		FirstTimestamp: first, MaxTimestamp: first, NumRecords: int32(len(records)), LastOffsetDelta: int32(len(records) - 1),
-	}
+	b.PartitionLeaderEpoch, b.Magic, b.FirstTimestamp, b.MaxTimestamp = -1, 2, first, first
+	b.NumRecords, b.LastOffsetDelta = int32(len(records)), int32(len(records)-1)
 	for i, r := range records {
 		encoded := kmsg.Record{TimestampDelta64: r.Time.UnixMilli() - first, OffsetDelta: int32(i), Key: r.Key, Value: r.Value}
 		for _, h := range r.Headers {
@@ -149,9 +149,9 @@ func (p *pipeline) encodeBatch(records []record.Record) []byte {
 		encoded.Length = int32(len(encoded.AppendTo(nil)) - 1) // a length of zero takes one byte
 		b.Records, b.MaxTimestamp = encoded.AppendTo(b.Records), max(b.MaxTimestamp, r.Time.UnixMilli())
 	}
-	if p.compressor != nil {
-		compressed, codec := p.compressor.Compress(&bytes.Buffer{}, b.Records)
-		b.Records, b.Attributes = compressed, int16(codec)
+	if compressor != nil {
+		compressed, codec := compressor.Compress(&bytes.Buffer{}, b.Records)
+		b.Records, b.Attributes = compressed, b.Attributes|int16(codec)
 	}
 	data := b.AppendTo(nil)
 	binary.BigEndian.PutUint32(data[lengthEnd-4:], uint32(len(data)-lengthEnd))

@@ -20,6 +20,7 @@ var mixReaders = map[string]func(m *mix, name string){
 	"members":        (*mix).runMembers,
 	"kafka-consumer": (*mix).runKafkaConsumer,
 	"kafka-group":    (*mix).runKafkaGroup,
+	"kafka-copiers":  (*mix).runCopiers,
 }
 
 // runMembers starts a group whose members come and go. A record may be delivered again, but it is committed once.

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/standby"
 	"github.com/quirelog/quire/internal/cli/backup"
@@ -76,15 +77,22 @@ func (m *mix) backUpAndRestore() {
 func (m *mix) restoreTopic(dir *backup.Dir, b mixBackup) {
 	s := source{Client: m.w.admin, topic: "mix-restored", acked: b.acked, taken: b.began}
 	m.w.eventually("restore", func(ctx context.Context) error {
-		_, err := dir.RestoreTopics(ctx, backup.TopicTarget{Client: s.Client, Backup: b.name, Topic: m.topic, As: s.topic})
+		_, err := dir.RestoreTopics(ctx, backup.TopicTarget{Client: s.Client, Backup: b.name, Topic: m.topic, As: s.topic, ScratchFS: vfs.NewMem()})
 		return err
 	})
 	m.scanCopy(s)
+	if m.queue != nil && m.w.lowestLevel().Has(feature.RestoredReaders) {
+		m.drainCopy(s.Queue(s.topic, "q"), b.unfinished)
+	}
 }
 
 func (m *mix) checkRestoredCluster(disk *faultfs.FS, b mixBackup) {
 	m.w.withBroker(disk, func(_ context.Context, c *client.Client) {
-		m.scanCopy(source{c, m.topic, b.acked, []string{restoredHost + kafkaPort}, b.began})
+		s := source{c, m.topic, b.acked, []string{restoredHost + kafkaPort}, b.began}
+		m.scanCopy(s)
+		if m.has("kafka-copiers") {
+			m.w.eventually("restored-copies", func(ctx context.Context) error { return m.scanRestoredCopies(ctx, s) })
+		}
 		if m.queue != nil {
 			m.drainCopy(c.Queue(m.topic, "q"), b.unfinished)
 		}
@@ -93,6 +101,9 @@ func (m *mix) checkRestoredCluster(disk *faultfs.FS, b mixBackup) {
 
 // scanCopy reads a restored topic in every way that suits its kind. Its records must have kept their partitions and offsets.
 func (m *mix) scanCopy(s source) {
+	if m.transactional {
+		m.w.eventually("restored-transactions", func(ctx context.Context) error { return m.scanTxns(ctx, s) })
+	}
 	m.w.eventually("restored-replay", func(ctx context.Context) error { return m.scanAll(ctx, s) })
 	for _, name := range namesOf(mixScans) {
 		if m.allows(name) {

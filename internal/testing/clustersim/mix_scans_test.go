@@ -27,6 +27,13 @@ type source struct {
 	taken time.Time
 }
 
+func (s source) kafkaOptions() []kgo.Opt {
+	if s.kafkaSeeds == nil {
+		return nil
+	}
+	return []kgo.Opt{kgo.SeedBrokers(s.kafkaSeeds...)}
+}
+
 // scan reads a source once. It returns the error of a request, and reports a wrong result as a violation.
 type scan func(m *mix, ctx context.Context, s source) error
 

@@ -33,6 +33,7 @@ var dimensions = []dimension{
 	{[]int{0, 0, 1}, []string{"small-backlog"}},
 
 	{[]int{1, 2, 2, 3}, slices.Concat(namesOf(mixWriters), kafkaWriters)},
+	{[]int{0, 0, 0, 1}, []string{"kafka-transactions"}},
 	{[]int{0, 1, 1, 1, 1}, namesOf(kafkaCodecs)},
 	{[]int{1}, namesOf(partitioners)},
 	{[]int{0, 0, 1}, []string{"many-keys"}},
@@ -46,13 +47,15 @@ var dimensions = []dimension{
 	{[]int{0, 1}, []string{"sharded-jobs"}},
 	{[]int{0, 1, 2, 3}, []string{"backoff", "job-limits", "paused-jobs", "redriven-jobs", "committed-jobs"}},
 	{[]int{1, 1, 2, 3}, slices.Concat(namesOf(mixReaders), namesOf(mixScans))},
+	{[]int{0, 0, 0, 1}, []string{"kafka-group", "kafka-copiers"}},
+	{[]int{0, 1}, []string{"broker-assigns"}},
 	{[]int{0, 0, 1}, []string{"restore-topic", "restore-cluster"}},
 }
 
 var (
 	partitionedTopics = []string{"partitions", "one-partition"}
 	keyedTopics       = []string{"indexed-log", "cache-topic"}
-	kafkaWriters      = []string{"kafka-idempotent", "kafka-acks-0", "kafka-acks-1", "kafka-acks-all"}
+	kafkaWriters      = []string{"kafka-idempotent", "kafka-acks-0", "kafka-acks-1", "kafka-acks-all", "kafka-transactions"}
 )
 
 // prerequisites returns the traits of which a trait needs at least one, or nil if it needs none.
@@ -64,6 +67,8 @@ func prerequisites(trait string) []string {
 		return partitionedTopics
 	case "short-tombstones", "small-key-map":
 		return []string{"compaction"}
+	case "broker-assigns":
+		return []string{"kafka-group", "kafka-copiers"}
 	case "held-jobs":
 		return []string{"erasure", "compaction"}
 	case "tiering":
@@ -111,6 +116,11 @@ func drawTraits(r *rand.Rand) (t traits) {
 	for _, d := range dimensions {
 		names, n := slices.Clone(d.names), oneOf(r, d.counts...)
 		r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+		for _, name := range splitList(*with) {
+			if slices.Contains(names, name) && !t.has(name) && t.allows(name) {
+				t, n = append(t, name), n-1
+			}
+		}
 		for _, name := range names {
 			if n > 0 && !t.has(name) && t.allows(name) && !slices.Contains(splitList(*without), name) {
 				t, n = append(t, name), n-1

@@ -21,15 +21,16 @@ import (
 
 // mixWriters start a writer with the given name. All writers use the same keys.
 var mixWriters = map[string]func(m *mix, name string){
-	"produce":          (*mix).produceBatches,
-	"producer":         (*mix).runProducer,
-	"put":              (*mix).putValues,
-	"upload":           (*mix).uploadLines,
-	"transactions":     (*mix).commitRecords,
-	"kafka-idempotent": (*mix).runKafkaProducer,
-	"kafka-acks-0":     func(m *mix, name string) { m.pipelineBatches(name, 0) },
-	"kafka-acks-1":     func(m *mix, name string) { m.pipelineBatches(name, 1) },
-	"kafka-acks-all":   func(m *mix, name string) { m.pipelineBatches(name, acksAll) },
+	"produce":            (*mix).produceBatches,
+	"producer":           (*mix).runProducer,
+	"put":                (*mix).putValues,
+	"upload":             (*mix).uploadLines,
+	"transactions":       (*mix).commitRecords,
+	"kafka-idempotent":   (*mix).runKafkaProducer,
+	"kafka-transactions": (*mix).runTxnProducers,
+	"kafka-acks-0":       func(m *mix, name string) { m.pipelineBatches(name, 0) },
+	"kafka-acks-1":       func(m *mix, name string) { m.pipelineBatches(name, 1) },
+	"kafka-acks-all":     func(m *mix, name string) { m.pipelineBatches(name, acksAll) },
 }
 
 var kafkaCodecs = map[string]kgo.CompressionCodec{
@@ -161,13 +162,19 @@ func (m *mix) kafkaPartition(key []byte) int32 {
 	return int32(partitioner(key, m.partitions))
 }
 
+func (m *mix) producerOptions() []kgo.Opt {
+	return []kgo.Opt{
+		kgo.DefaultProduceTopic(m.topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(chosen(m.traits, kafkaCodecs)), kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(2 << 20),
+		kgo.UnknownTopicRetries(-1), kgo.StopProducerOnDataLossDetected(), m.metadataAge(),
+	}
+}
+
 // runKafkaProducer sends records with franz-go's idempotent producer, which has several batches in flight and retries them for
 // as long as it takes.
 func (m *mix) runKafkaProducer(name string) {
 	w, a, session := m.w, m.w.slowActor(name), m.newSession()
-	c := w.kafkaClient(a.name, kgo.DefaultProduceTopic(m.topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ProducerBatchCompression(chosen(m.traits, kafkaCodecs)), kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(2<<20),
-		kgo.UnknownTopicRetries(-1), kgo.StopProducerOnDataLossDetected(), m.metadataAge())
+	c := w.kafkaClient(a.name, m.producerOptions()...)
 	w.repeat(func(ctx context.Context) {
 		for _, key := range m.nextKeys() {
 			partition := m.kafkaPartition(key)

@@ -30,6 +30,7 @@ var (
 	onlyWorkloads  = flag.String("workloads", "", "replaces the seed's workloads")
 	onlyTraits     = flag.String("mix", "", "replaces the traits of the workload mix, and adds that workload")
 	onlySequel     = flag.String("sequel", "", "replaces the lasting fault or the maintenance that follows the storm")
+	with           = flag.String("with", "", "traits that the workload mix has beside those that it draws")
 	without        = flag.String("without", "", "faults, operations, workloads, traits and sequels to leave out")
 	samplePlans    = flag.Uint64("sample-plans", 0, "print the features of this many plans, and run nothing")
 )
@@ -66,6 +67,7 @@ func checkFlags() error {
 		checkList("operations", *onlyOperations, namesOf(operations)),
 		checkList("workloads", *onlyWorkloads, namesOf(workloads)),
 		checkTraits(*onlyTraits),
+		checkList("with", *with, traitNames()),
 		checkList("sequel", *onlySequel, sequelNames()),
 		checkList("without", *without, slices.Concat(namesOf(faults), namesOf(operations), namesOf(workloads), traitNames(), namesOf(maintenance))))
 }

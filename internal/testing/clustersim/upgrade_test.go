@@ -15,10 +15,13 @@ import (
 // A plan with the operation or the sequel "upgrade" starts its nodes at feature.Floor. They run today's code, but advertise that level,
 // so the cluster uses the fallbacks in the files compat.go until the last one is upgraded.
 
+// aboveFloor has the traits that the floor rejects.
+var aboveFloor = []string{"large-headers", "more-partitions", "compaction", "erasure", "kafka-transactions", "kafka-copiers", "broker-assigns"}
+
 // firstLevel returns the feature level of the founding machines.
 func (p plan) firstLevel() feature.Level {
 	upgrades := p.sequel == "upgrade" || slices.Contains(p.operations, "upgrade")
-	if !upgrades || chosen(p.traits, topicPartitioners) != "" || p.traits.has("large-headers", "more-partitions", "compaction", "erasure") { // the floor rejects these
+	if !upgrades || chosen(p.traits, topicPartitioners) != "" || p.traits.has(aboveFloor...) {
 		return feature.Latest
 	}
 	return feature.Floor

@@ -19,6 +19,9 @@ import (
 // kafkaSession is the session and rebalance timeout of a group's members.
 const kafkaSession = 6 * time.Second
 
+// brokerSession is the session timeout, and one heartbeat, of a group in which the broker assigns the partitions.
+const brokerSession = 50 * time.Second
+
 // kafkaPlace is where a record is for Kafka clients.
 type kafkaPlace struct {
 	partition int32
@@ -39,6 +42,9 @@ func newPartitionedLog(l *logModel, partitions int) *partitionedLog {
 
 // place checks that a record has only one place, in the partition of its key, and a place only one record.
 func (l *partitionedLog) place(who string, n int, at kafkaPlace) {
+	if err := l.rejected[n]; err != nil {
+		l.w.failf("false-rejection", "%s has record %d at %v, which failed with %v", who, n, at, err)
+	}
 	if other, ok := l.records[at]; ok && other != n {
 		l.w.failf("kafka-offsets", "%s has record %d at %v, where others had record %d", who, n, at, other)
 	}
@@ -61,7 +67,7 @@ func (l *partitionedLog) mayBeHole(at kafkaPlace) bool {
 // kafkaTrimWorkload trims a partitioned topic under idempotent producers. Each record must have been stored once.
 func kafkaTrimWorkload(w *world) {
 	t := traits{"partitions", pick(namesOf(kafkaCodecs)...)}
-	for _, name := range []string{"compaction", "erasure", "more-partitions"} {
+	for _, name := range []string{"compaction", "erasure", "more-partitions", "kafka-transactions"} {
 		if chance(2) && w.firstLevel() == feature.Latest && !slices.Contains(splitList(*without), name) {
 			t = append(t, name)
 		}
@@ -71,6 +77,7 @@ func kafkaTrimWorkload(w *world) {
 	for i := range 2 {
 		m.runKafkaProducer(fmt.Sprint("ktrim-producer", i))
 	}
+	m.startWriters()
 	admin := w.client("ktrim-trimmer").Admin()
 	w.writers.Go(func() {
 		for sleep(w.writing, between(200*time.Millisecond, 4*time.Second)) {
@@ -108,9 +115,7 @@ type kafkaConsumer struct {
 func (l *partitionedLog) newKafkaConsumer(s source, name string) *kafkaConsumer {
 	opts := []kgo.Opt{kgo.ConsumeTopics(s.topic), kgo.ConsumeStartOffset(kgo.NewOffset().At(0)), kgo.ConsumeResetOffset(kgo.NoResetOffset())}
 	opts = append(opts, l.metadataAge(), kgo.KeepControlRecords())
-	if s.kafkaSeeds != nil {
-		opts = append(opts, kgo.SeedBrokers(s.kafkaSeeds...))
-	}
+	opts = append(opts, s.kafkaOptions()...)
 	c := &kafkaConsumer{l.w.dialKafka(name, opts...), l, l.view(name + " of " + s.topic), map[int32]int64{}}
 	c.view.wholePartitions, c.view.kafka = true, true
 	return c
@@ -155,22 +160,33 @@ type kafkaGroup struct {
 	floor map[int32]int64
 }
 
-func (l *partitionedLog) runKafkaGroup(name string) {
-	g := &kafkaGroup{partitionedLog: l, name: "g", consumed: map[kafkaPlace]bool{}, floor: map[int32]int64{}}
-	w, a := g.w, g.w.slowActor(name)
+// memberOptions draws the options of a group's members, and allows them the time for a rebalance.
+func (m *mix) memberOptions(a *actor, group string) func(member int) []kgo.Opt {
 	a.timeout += 2 * kafkaSession // a rebalance may have to wait for a member, and then for the next that it has cut off
-	balancer, static := pick(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()), chance(3)
-	for i := range 3 {
-		opts := []kgo.Opt{
-			kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topic), kgo.Balancers(balancer), kgo.DisableAutoCommit(),
-			kgo.SessionTimeout(kafkaSession), kgo.RebalanceTimeout(kafkaSession), kgo.HeartbeatInterval(time.Second),
-			kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()), l.metadataAge(),
-		}
+	shared := []kgo.Opt{
+		kgo.ConsumerGroup(group), kgo.ConsumeTopics(m.topic), kgo.Balancers(pick(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer())),
+		kgo.DisableAutoCommit(), kgo.SessionTimeout(kafkaSession), kgo.RebalanceTimeout(kafkaSession), kgo.HeartbeatInterval(time.Second),
+		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()), m.metadataAge(),
+	}
+	if m.has("broker-assigns") {
+		shared, a.timeout = append(shared, kgo.ServerSideBalancer()), a.timeout+brokerSession
+	}
+	static := chance(3)
+	return func(member int) []kgo.Opt {
 		if static {
-			opts = append(opts, kgo.InstanceID(fmt.Sprint("instance", i)))
+			return append(slices.Clone(shared), kgo.InstanceID(fmt.Sprint("instance", member)))
 		}
+		return slices.Clone(shared)
+	}
+}
+
+func (m *mix) runKafkaGroup(name string) {
+	g := &kafkaGroup{partitionedLog: m.partitionedLog, name: "g", consumed: map[kafkaPlace]bool{}, floor: map[int32]int64{}}
+	w, a := g.w, g.w.slowActor(name)
+	opts := m.memberOptions(a, g.name)
+	for i := range 3 {
 		w.consume(a.name, i > 0, func(ctx context.Context) error {
-			c := w.dialKafka(a.name, opts...)
+			c := w.dialKafka(a.name, opts(i)...)
 			defer c.Client.Close()
 			for w.pause(ctx) {
 				g.work(ctx, a, c)
@@ -180,8 +196,12 @@ func (l *partitionedLog) runKafkaGroup(name string) {
 	}
 	monitor := w.kafkaClient("kafka-monitor")
 	w.poll(func(ctx context.Context) { _, _ = g.fetchOffsets(ctx, monitor) }) // a failure only costs a sample
+	expectStable := monitor.expectStable
+	if m.has("broker-assigns") {
+		expectStable = monitor.expectReconciled
+	}
 	w.finally("kafka-group", func(ctx context.Context) error {
-		return errors.Join(g.expectFinished(ctx, monitor), monitor.expectStable(ctx, g.name, g.partitions))
+		return errors.Join(g.expectFinished(ctx, monitor), expectStable(ctx, g.name, g.partitions))
 	})
 }
 

@@ -64,6 +64,10 @@ func mixWorkload(w *world) {
 	} else {
 		m.finalScan("replay", (*mix).scanAll)
 	}
+	if m.transactional {
+		m.allowForTxns()
+		m.finalScan("transactions", (*mix).scanTxns)
+	}
 	if m.has("restore-topic", "restore-cluster") {
 		m.backUpAndRestore()
 	}
@@ -106,6 +110,9 @@ func (w *world) newMix(topic string, t traits, settings ...string) *mix {
 	}
 	w.logf("topic %s: %v", topic, settings)
 	w.createTopic(topic, kind, settings...)
+	if m.transactional = t.has("kafka-transactions"); m.transactional {
+		w.finalChecks = append(w.finalChecks, m.settleTxns)
+	}
 	w.finalChecks = append(w.finalChecks, func() { m.quiet = true })
 	if m.grows = t.has("more-partitions"); m.grows {
 		m.growDuringStorm()

@@ -41,6 +41,7 @@ Reducing a failure (a LIST has commas, or is "none"):
   --workloads LIST    replace the seed's workloads
   --mix LIST          replace the traits of the workload mix, and add that workload
   --sequel NAME       replace the lasting fault or the maintenance that follows the storm
+  --with LIST         give the workload mix these traits, beside those that it draws
   --without LIST      leave out these faults, operations, workloads, traits and sequels
   --nodes N           replace the seed's number of nodes
   --storm DURATION    how long faults overlap
@@ -48,7 +49,7 @@ Reducing a failure (a LIST has commas, or is "none"):
 `
 
 // reductionFlags are passed on to the simulation, which validates them.
-var reductionFlags = []string{"faults", "operations", "workloads", "mix", "sequel", "without", "nodes", "storm", "skew"}
+var reductionFlags = []string{"faults", "operations", "workloads", "mix", "sequel", "with", "without", "nodes", "storm", "skew"}
 
 // options is the parsed command line; see usage.
 type options struct {
