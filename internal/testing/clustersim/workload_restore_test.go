@@ -79,7 +79,7 @@ func restoreWorkload(w *world) {
 			}
 			s.checkCopy(disk, name, ackedBefore[name])
 		}
-		s.checkRecovery()
+		s.checkRecovery(ready)
 	})
 }
 
@@ -146,8 +146,8 @@ func (s *shop) playPingPong() {
 	})
 }
 
-// checkRecovery restores one of the cluster's complete recovery manifests, if it writes any.
-func (s *shop) checkRecovery() {
+// checkRecovery restores one of the cluster's complete recovery manifests, if its name sorts after ready.
+func (s *shop) checkRecovery(ready string) {
 	clusters, err := archive.ListRecoverable(s.w.ctx, s.w.bucket)
 	if s.w.must(err); len(clusters) == 0 {
 		return
@@ -155,9 +155,9 @@ func (s *shop) checkRecovery() {
 	// The cluster prunes only older manifests than the last five while this one is read.
 	manifests, names := archive.RecoveryOf(s.w.bucket, clusters[0].Owner).Repository, clusters[0].Manifests
 	name := pick(names[max(0, len(names)-5):]...)
-	summary, state, err := manifests.Load(s.w.ctx, name)
+	summary, _, err := manifests.Load(s.w.ctx, name)
 	s.w.must(err)
-	if hasQueue := summary.Records > 0 && state.Len() >= len(s.w.topics); hasQueue && !summary.Partial() {
+	if name > ready && !summary.Partial() {
 		s.checkCopy(s.w.restore(manifests, name), name, 0)
 	}
 }
