@@ -83,3 +83,36 @@ func TestBackupsDuringCommitsTearNoTransaction(t *testing.T) {
 		}
 	})
 }
+
+// n3 keeps a segment with an aborted record while the others replace it and forget the abort. It then reaches the partition's leader, but
+// not the control plane's.
+func TestStaleNodeHidesAForgottenAbort(t *testing.T) {
+	p := plan{nodes: 3, latency: time.Millisecond, syncTime: time.Millisecond, segmentAge: time.Hour, allServers: true}
+	simulate(t, p, func(w *world) {
+		w.enter("script")
+		n1, n2, n3 := w.machines[0], w.machines[1], w.machines[2]
+		l, txn := w.newChangelog(n2), w.initTxn("n2", "p", time.Hour)
+		txn.write(0)
+		txn.retry(txn.abort)
+		l.fill()
+		reader := w.via(n3)
+		l.expectAtMost(reader, l.sent)
+		heal := w.net.cut(route{n1.name, n3.name})
+		l.enableCompaction()
+		for range 100 {
+			ctx, cancel := context.WithTimeout(w.ctx, time.Second)
+			// The first fetch asks the leader for its view. Either may fail.
+			_, _ = reader.Fetch(ctx, "t", client.FromEnd())
+			if page, _ := reader.Fetch(ctx, "t", client.FromStart(), client.FetchMaxRecords(1)); len(page.Records) > 0 && string(page.Records[0].Key) == "0" {
+				w.failf("aborted-read", "n3 has served the aborted record")
+			}
+			cancel()
+			time.Sleep(time.Second)
+		}
+		if n3.topic("t").Ranges[0].Segments[0].Replacement != nil || len(n2.running().Topics.LedTxns()) > 0 {
+			w.failf("script", "the catalog of n3 is not stale, or the leader still has the span")
+		}
+		heal()
+		l.expectCompacted()
+	})
+}
