@@ -99,11 +99,8 @@ func (s *Service) Range() *catalog.Range {
 
 // Leads reports whether this broker leads that range.
 func (s *Service) Leads() bool {
-	if s.store.info() == nil {
-		return false
-	}
-	t, err := s.cfg.Topics.LookupName(topicName)
-	return err == nil && t.ActiveRange(0).RemoteLeader().IsZero()
+	t := s.store.topic()
+	return t != nil && t.ActiveRange(0).RemoteLeader().IsZero()
 }
 
 func (s *Service) env() kafkatxn.Env {

@@ -43,6 +43,15 @@ func (s *store) info() (t *catalog.Topic) {
 	return t
 }
 
+// topic is like info for the topic's handle.
+func (s *store) topic() *topics.Topic {
+	if s.info() == nil {
+		return nil
+	}
+	t, _ := s.cfg.Topics.LookupName(topicName) // the topic is never deleted
+	return t
+}
+
 // create returns the cache, and creates it if necessary.
 func (s *store) create(ctx context.Context) (*kv.InternalCache, error) {
 	if c := s.cache.Load(); c != nil {

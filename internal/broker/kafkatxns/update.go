@@ -7,6 +7,7 @@ import (
 
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/kafkatxn"
+	"github.com/quirelog/quire/status"
 )
 
 // change is a transition of one entry.
@@ -46,7 +47,14 @@ func (s *Service) update(ctx context.Context, c change) (stored, error) {
 	}
 }
 
+var errDiskFull = status.New(status.DiskFull, "the disk is full, so Kafka transactions can only be ended: free some space")
+
+// save stores a transition. The cache may use the disk's reserve, so that readers do not wait behind a transaction that cannot end. Other
+// transitions are kept out of it, because the retries of waiting producers would use it up.
 func (s *Service) save(ctx context.Context, old stored, next kafkatxn.Entry, outcome string) (stored, error) {
+	if t := s.store.topic(); t != nil && !next.Decided() && t.DiskFull() {
+		return stored{}, errDiskFull
+	}
 	if !old.Exists() {
 		if err := s.admitID(ctx, next.Tenant); err != nil {
 			return stored{}, err

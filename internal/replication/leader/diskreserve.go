@@ -95,13 +95,13 @@ func (r *Leader) recordsPriority(b []byte) batch.Priority {
 }
 
 // groupPriority returns the priority of a single key operation or of an atomic group. In a state store, a group that stores a value
-// is ordinary, because it stores a transaction with the data of its effects.
+// is ordinary, because it stores a transaction with the data of its effects. One that ends with a delete finishes a Kafka transaction instead.
 func (r *Leader) groupPriority(ops []KeyWrite) batch.Priority {
 	for i := range ops {
 		switch ops[i].Change {
 		case KeyDelete, KeyGet, KeyCheck:
 		default:
-			if put := r.cfg.Disk.PutPriority(); len(ops) == 1 || put < batch.Freeing {
+			if put := r.cfg.Disk.PutPriority(); len(ops) == 1 || ops[len(ops)-1].Change == KeyDelete || put < batch.Freeing {
 				return put
 			}
 			return batch.Ordinary

@@ -53,7 +53,7 @@ func (l slowListener) Accept() (net.Conn, error) {
 func startCluster(t *testing.T, configure ...func(*node.Config, *kafka.Config)) (nodes []*testBroker) {
 	peers, delay := pipenet.New(), func() { time.Sleep(time.Millisecond) }
 	for i := range 3 {
-		attributes, err := catalog.KafkaMain.Register(nil, address)
+		attributes, err := catalog.KafkaMain.Register(map[string]string{"rack": fmt.Sprint(i)}, address)
 		check(t, err)
 		peer := fmt.Sprintf("n%d:7421", i)
 		cluster := &node.ClusterConfig{

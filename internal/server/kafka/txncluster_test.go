@@ -5,6 +5,7 @@ package kafka_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -19,6 +20,8 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/server/kafka"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
 func TestTransactionsContinueWithoutLeaderOfEntries(t *testing.T) {
@@ -112,4 +115,41 @@ func TestAbandonedTransactionalIDsFreeMemoryAndDisk(t *testing.T) {
 	}, func(cfg *node.Config, _ *kafka.Config) {
 		cfg.KafkaTxns.Lifetime, cfg.EraseDeadline = time.Minute, 20*time.Minute
 	}))
+}
+
+func TestEntriesAreSpreadLikeTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startCluster(t)[0]
+		_, err := b.admin.Admin().CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"partitions": "1", "spread": "rack", "spread-min": "3"})
+		check(t, err)
+		b.dial().initProducer("id", nil)
+		time.Sleep(15 * time.Second)
+		entries, err := b.node.Topics.LookupName(statestore.CatalogName(kafkatxns.Topic))
+		check(t, err)
+		if s := entries.Info().Settings; s.Spread != "rack" || s.SpreadMin != 3 {
+			t.Errorf("the entries span %d values of %q", s.SpreadMin, s.Spread)
+		}
+	})
+}
+
+// The entries use the disk's reserve, which the retries of a waiting producer must not exhaust.
+func TestTransactionEndsOnFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := faultfs.New(faultfs.Config{Capacity: 6 << 20})
+		b := startBroker(t, func(cfg *node.Config, _ *kafka.Config) {
+			cfg.FS, cfg.Store = disk, storage.Config{JournalFileBytes: 128 << 10, JournalFiles: 2, BallastReserve: 128 << 10, MinFreeBytes: 1 << 20}
+		})
+		b.partitioned("t", 2)
+		b.partitioned("filler", 1)
+		p, waiting := b.dial().initProducer("id", nil), b.dial().initProducer(strings.Repeat("w", 1000), nil)
+		p.open("a", "b")
+		for code := int16(0); code == 0; time.Sleep(10 * time.Millisecond) {
+			code = b.dial().produce(produceRequest("filler", encodeBatch(-1, -1, strings.Repeat("x", 32<<10)))).ErrorCode
+		}
+		for range 2000 {
+			expectCode(t, waiting.addIn(3, 0)[0].ErrorCode, kerr.CoordinatorNotAvailable)
+		}
+		p.end(true, nil)
+		b.wantSettled("a", "b")
+	})
 }
