@@ -105,7 +105,7 @@ func (c burst) send(t *testing.T, open context.Context, p *fakePartition) (codes
 	var pending sync.WaitGroup
 	for i := range c.count {
 		b := &laneBatch{records: 1, bytes: c.bytes, silent: c.silent, timeout: 30 * time.Second, target: p}
-		b.KafkaBatch = api.KafkaBatch{ProducerID: -1, Pieces: [][]byte{fmt.Append(nil, i)}}
+		b.KafkaBatch = api.KafkaBatch{ProducerID: -1, Pieces: [][]byte{fmt.Appendf(nil, "%d", i)}}
 		if c.idempotent {
 			b.ProducerID, b.Sequence = 7, int32(i)
 		}
