@@ -43,9 +43,13 @@ log.initial.task.delay.ms=1000
 group.initial.rebalance.delay.ms=0
 offsets.topic.num.partitions=1
 offsets.topic.replication.factor=1
+transaction.state.log.num.partitions=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+transaction.abort.timed.out.transaction.cleanup.interval.ms=500
 `
 
-func startKafka(t *testing.T) *cluster {
+func startKafka(t *testing.T, moreSettings string) *cluster {
 	c := &cluster{name: "Kafka", addrs: []string{*kafkaAddr}}
 	if *kafkaAddr == "" {
 		port, err := devcluster.FreePort(1)
@@ -53,7 +57,7 @@ func startKafka(t *testing.T) *cluster {
 		dir := t.TempDir()
 		settings := dir + "/server.properties"
 		c.addrs[0] = loopback(port)
-		must(t, os.WriteFile(settings, fmt.Appendf(nil, kafkaSettings, c.addrs[0], loopback(port+1), dir), 0o600))
+		must(t, os.WriteFile(settings, fmt.Appendf(nil, kafkaSettings+moreSettings, c.addrs[0], loopback(port+1), dir), 0o600))
 		format := java("kafka.tools.StorageTool", "format", "--cluster-id=b3JhY2xlLWNsdXN0ZXItMQ", "--config", settings)
 		if out, err := exec.CommandContext(t.Context(), format[0], format[1:]...).CombinedOutput(); err != nil {
 			t.Fatalf("cannot format Kafka's directory; are its jars in CLASSPATH? %v\n%s", err, out)

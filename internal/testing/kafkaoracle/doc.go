@@ -7,5 +7,5 @@
 //
 //	go test -tags oracle ./internal/testing/kafkaoracle -from 7 -seeds 1 -run 'TestOracle/nodes=3/seek'
 //
-// A seed determines the operations, but not their timing.
+// A seed determines the operations, but not their timing. With -v -show, the test prints Kafka's result of each.
 package kafkaoracle

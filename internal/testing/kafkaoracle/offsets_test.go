@@ -132,7 +132,7 @@ func (r *run) deleteIfUnused(group string) {
 
 // offsetFetchRequest asks for the offsets of the given partitions, or without any, for all.
 func offsetFetchRequest(version int16, group string, partitions ...partition) *kmsg.OffsetFetchRequest {
-	req := &kmsg.OffsetFetchRequest{Version: version, Group: group, Groups: []kmsg.OffsetFetchRequestGroup{{Group: group}}}
+	req := &kmsg.OffsetFetchRequest{Version: version, Group: group, Groups: []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1}}}
 	for _, p := range partitions {
 		req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: p.topic, Partitions: []int32{p.index}})
 		req.Groups[0].Topics = append(req.Groups[0].Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: p.topic, Partitions: []int32{p.index}})

@@ -12,6 +12,7 @@ import (
 var (
 	firstSeed = flag.Uint64("from", 1, "the first seed")
 	seeds     = flag.Uint64("seeds", 1, "the number of seeds")
+	show      = flag.Bool("show", false, "log Kafka's result of each operation")
 	kafkaAddr = flag.String("kafka", "", "the address of a running Kafka broker with the settings of kafkaSettings (default: start one)")
 )
 
@@ -31,12 +32,15 @@ var scenarios = []struct {
 	{"partitions", playAddedPartitions},
 	{"offsets", playOffsets},
 	{"groups", playGroups},
+	{"consumers", playConsumerGroups},
+	{"transactions", playTransactions},
+	{"txn-errors", playTxnErrors},
 	{"configs", playConfigs},
 	{"admin", playAdmin},
 }
 
 func TestOracle(t *testing.T) {
-	kafka := startKafka(t)
+	kafka, withConsumerProtocol := startKafka(t, ""), startKafka(t, consumerProtocolSettings)
 	occurred, played := map[*regexp.Regexp]bool{}, map[string]bool{}
 	sizes := []int{1, 3}
 	for _, nodes := range sizes {
@@ -45,6 +49,10 @@ func TestOracle(t *testing.T) {
 			for _, s := range scenarios {
 				t.Run(s.name, func(t *testing.T) {
 					played[t.Name()] = true
+					kafka := kafka
+					if s.name == "consumers" {
+						kafka = withConsumerProtocol
+					}
 					for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {
 						newRun(t, seed, kafka, quire, occurred).play(s.play)
 					}

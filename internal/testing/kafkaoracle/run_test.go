@@ -128,6 +128,9 @@ func (r *run) compare(description string, op func(*side) facts) outcome {
 	r.quire.node = r.IntN(len(r.quire.conns))
 	description = strings.ReplaceAll(description, r.prefix, "")
 	kafka, quire := r.kafka.observe(op), r.quire.observe(op)
+	if *show {
+		r.t.Log(description, "=>", strings.ReplaceAll(fmt.Sprint(kafka), r.prefix, ""))
+	}
 	result := outcome{kafka: kafka}
 	var unintended []string
 	for _, path := range differingPaths(kafka, quire) {
