@@ -79,21 +79,30 @@ func (a *apacheRun) compare(ctx context.Context, chosen []eventShape, stdin io.R
 	if err := a.locateServers(ctx, nil, stdout); err != nil {
 		return err
 	}
-	opts := brokerOptions{delays: delays{network: a.network}, kafka: true, memory: memoryBesideApache}
-	for i, program := range a.quires {
-		d, err := startQuire(ctx, program, a.dir, binaryLabel(i), a.nodes, opts)
-		if systems = slices.Insert(systems, i, d); err == nil {
-			err = d.awaitBrokers(ctx)
-		}
-		if err == nil { // a new broker first grows its journal and its heap
-			_, err = chosen[0].run(ctx, d, a.events, a.duration)
-		}
-		if err != nil {
-			return fmt.Errorf("binary %s: %w", binaryLabel(i), err)
-		}
+	quires, err := a.startQuires(ctx, func(d deployment) (eventResult, error) { return chosen[0].run(ctx, d, a.events, a.duration) })
+	if systems = slices.Concat(quires, systems); err != nil {
+		return err
 	}
 	rows, err := a.measureShapes(ctx, systems, chosen)
 	return errors.Join(a.print(stdout, rows), err)
+}
+
+// startQuires starts a cluster of each binary, and gives it one unmeasured run. The caller must stop them, also after an error.
+func (a *apacheRun) startQuires(ctx context.Context, firstRun func(deployment) (eventResult, error)) (started deployments, err error) {
+	opts := brokerOptions{delays: delays{network: a.network}, kafka: true, memory: memoryBesideApache}
+	for i, program := range a.quires {
+		d, err := startQuire(ctx, program, a.dir, binaryLabel(i), a.nodes, opts)
+		if started = append(started, d); err == nil {
+			err = d.awaitBrokers(ctx)
+		}
+		if err == nil { // a new broker first grows its journal and its heap
+			_, err = firstRun(d)
+		}
+		if err != nil {
+			return started, fmt.Errorf("binary %s: %w", binaryLabel(i), err)
+		}
+	}
+	return started, nil
 }
 
 // awaitLine returns after a line, at the end of the input, or when ctx is done.
@@ -126,8 +135,12 @@ func (a *apacheRun) warmKafka(ctx context.Context, kafka deployment, chosen []ev
 
 // runShape runs a shape once and reports the progress.
 func (a *apacheRun) runShape(ctx context.Context, prefix string, s eventShape, d deployment) (eventResult, error) {
-	name, start := prefix+s.Name()+" on "+d[0].name, time.Now()
-	r, err := s.run(ctx, d, a.events, a.duration)
+	return a.withProgress(prefix+s.Name(), d, func() (eventResult, error) { return s.run(ctx, d, a.events, a.duration) })
+}
+
+func (a *apacheRun) withProgress(name string, d deployment, run func() (eventResult, error)) (eventResult, error) {
+	name, start := name+" on "+d[0].name, time.Now()
+	r, err := run()
 	if err != nil {
 		return r, fmt.Errorf("%s: %w", name, err)
 	}

@@ -49,20 +49,28 @@ func promptRetries() []kgo.Opt {
 
 // run writes to a new topic for the given time, reads all records back, and deletes the topic.
 func (s eventShape) run(ctx context.Context, brokers deployment, events *eventSeries, d time.Duration) (eventResult, error) {
+	l := &eventLoad{eventShape: s, brokers: brokers, events: events}
+	return l.onNewTopic(ctx, d, l.write, l.readBack)
+}
+
+// onNewTopic calls write and read between the creation of a topic and its deletion.
+func (l *eventLoad) onNewTopic(
+	ctx context.Context, d time.Duration, write func(context.Context, time.Duration) error, read func(context.Context, *kafkaLog) error,
+) (eventResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*d+startTimeout)
 	defer cancel()
-	l := &eventLoad{eventShape: s, brokers: brokers, events: events, topic: "events-" + rand.Text()[:8]}
-	admin, err := brokers.dialKafka(ctx, l.topic, promptRetries()...)
+	l.topic = "events-" + rand.Text()[:8]
+	admin, err := l.brokers.dialKafka(ctx, l.topic, promptRetries()...)
 	if err != nil {
 		return l.result, err
 	}
 	if err := l.createTopic(ctx, admin); err != nil {
 		return l.result, fmt.Errorf("create the topic: %w", err)
 	}
-	if err := l.write(ctx, d); err != nil {
+	if err := write(ctx, d); err != nil {
 		return l.result, fmt.Errorf("write: %w", err)
 	}
-	if err := l.readBack(ctx, admin); err != nil {
+	if err := read(ctx, admin); err != nil {
 		return l.result, fmt.Errorf("read: %w", err)
 	}
 	return l.result, l.deleteTopic(ctx, admin)
@@ -189,8 +197,6 @@ func (l *eventLoad) send(ctx context.Context, p *kafkaLog, n int) error {
 
 // readBack measures a replay, and returns an error unless the topic has exactly the records that were sent.
 func (l *eventLoad) readBack(ctx context.Context, admin *kafkaLog) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	sent := int(l.sent.Load())
 	stored, err := admin.count(ctx, l.partitions)
 	if err != nil {
@@ -199,7 +205,15 @@ func (l *eventLoad) readBack(ctx context.Context, admin *kafkaLog) error {
 	if stored != sent {
 		return fmt.Errorf("%d records were acknowledged, but the topic has %d", sent, stored)
 	}
-	c, err := l.brokers.dialKafka(ctx, l.topic, append(promptRetries(), kgo.FetchMaxWait(50*time.Millisecond))...)
+	return l.replay(ctx, kgo.FetchIsolationLevel(kgo.ReadUncommitted()))
+}
+
+// replay measures a consumer, and returns an error unless its first records are those that were sent.
+func (l *eventLoad) replay(ctx context.Context, isolation kgo.Opt) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	sent := int(l.sent.Load())
+	c, err := l.brokers.dialKafka(ctx, l.topic, append(promptRetries(), isolation, kgo.FetchMaxWait(50*time.Millisecond))...)
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,10 @@
 //
 //	go run . kafka -nodes 3 -only batches/default
 //
+// The transactions subcommand measures Kafka's transactions.
+//
+//	go run . transactions -only commits
+//
 // The forget subcommand measures the compaction of a partition and the erasure of keys.
 //
 //	go run . forget -only settle,erase
@@ -60,6 +64,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	}
 	if len(args) > 0 && args[0] == apacheCommand {
 		return runApache(ctx, args[1:], os.Stdin, stdout, stderr)
+	}
+	if len(args) > 0 && args[0] == transactionsCommand {
+		return runTransactions(ctx, args[1:], stdout, stderr)
 	}
 	if len(args) > 0 && args[0] == forgetCommand {
 		return runForget(ctx, args[1:], stdout, stderr)
