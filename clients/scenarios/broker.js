@@ -53,6 +53,11 @@ export class Broker {
 		this.address = `${this.#flags.includes('--secure') ? 'https' : 'http'}://${this.#http}`;
 	}
 
+	/** Sends a signal, such as SIGSTOP or SIGCONT. */
+	signal(name) {
+		this.#process.kill(name);
+	}
+
 	async kill() {
 		if (this.#process.exitCode === null && this.#process.signalCode === null) {
 			this.#process.kill('SIGKILL');

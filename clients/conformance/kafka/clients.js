@@ -7,7 +7,8 @@
 //   each BROKERS TOPIC CODEC           sends them one at a time, and prints "ok" or the error for each
 //   consume BROKERS TOPIC GROUP COUNT  prints COUNT records as PARTITION|OFFSET|KEY|VALUE|HEADERS, and commits
 //
-// The drivers of the Java client and confluent-kafka have three more:
+// Those with transactions also have `transform`, which pipeline.js describes. The drivers of the Java client and confluent-kafka
+// have three more, and that of franz-go has `members`:
 //
 //   transact BROKERS TOPIC commit|abort  sends the lines of stdin in one transaction
 //   members BROKERS TOPIC                runs consumers; members.js describes its input and output
@@ -53,14 +54,16 @@ function library(name, driver, { codecs = CODECS, idempotent = false } = {}) {
 export const java = library('java', jvm('Driver'), { idempotent: true });
 export const confluent = library('confluent-kafka', ['python', here('driver.py'), 'confluent-kafka']);
 export const franz = library('franz-go', [process.env.GO_KAFKA, 'franz-go'], { idempotent: true });
+export const sarama = library('sarama', [process.env.GO_KAFKA, 'sarama']);
+export const kafkajs = library('kafkajs', [process.execPath, here('kafkajs.js')], { codecs: ['none', 'gzip'] });
 /** Its driver only consumes. */
 export const kafkaGo = library('kafka-go', [process.env.GO_KAFKA, 'kafka-go']);
 
 export const libraries = [
 	java,
 	franz,
-	library('sarama', [process.env.GO_KAFKA, 'sarama']),
-	library('kafkajs', [process.execPath, here('kafkajs.js')], { codecs: ['none', 'gzip'] }),
+	sarama,
+	kafkajs,
 	confluent,
 	library('kafka-python', ['python', here('driver.py'), 'kafka-python']),
 ];
@@ -87,6 +90,10 @@ export const kcat = {
 		return lines((await run([...kcatCommand(brokers, login), '-G', group, ...flags, topic])).stdout);
 	},
 	/** Returns all committed records of a topic, in the format of consume, without a group. */
-	read: async (brokers, topic) => lines((await run([...kcatCommand(brokers), '-C', '-e', '-t', topic, ...KCAT_FORMAT])).stdout),
+	read: async (brokers, topic, ...flags) => lines((await run([...kcatCommand(brokers), '-C', '-e', '-t', topic, ...flags, ...KCAT_FORMAT])).stdout),
+	/** Like read, but includes aborted and undecided records. */
+	readUncommitted: (brokers, topic) => kcat.read(brokers, topic, '-X', 'isolation.level=read_uncommitted'),
+	/** Returns the command that prints the committed records as they arrive, and survives the loss of brokers. */
+	follow: (brokers, topic) => [...kcatCommand(brokers), '-C', '-E', '-q', '-u', '-t', topic, ...KCAT_FORMAT],
 	metadata: async (brokers, flags, login) => JSON.parse((await run([...kcatCommand(brokers, login), '-L', '-J', '-m', '30', ...flags])).stdout),
 };

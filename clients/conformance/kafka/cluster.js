@@ -3,11 +3,13 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import { Broker } from '../../scenarios/broker.js';
 import { kcat } from './clients.js';
 import { lines, run, until } from './process.js';
 
 const NODES = 3;
+const PAUSE_MS = 7000;
 
 let nextPort = Number(process.env.FIRST_PORT);
 
@@ -119,6 +121,14 @@ export class Cluster {
 			this.#nodes.set(address, node);
 			await node.start();
 		}
+		await this.#untilAllListed();
+	}
+
+	/** Stops the node with this Kafka address for long enough that the others take over its work, and then lets it continue. */
+	async pause(address) {
+		this.#nodes.get(address).signal('SIGSTOP');
+		await setTimeout(PAUSE_MS);
+		this.#nodes.get(address).signal('SIGCONT');
 		await this.#untilAllListed();
 	}
 

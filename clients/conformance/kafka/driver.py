@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 import confluent_admin
 import confluent_kafka
+import confluent_transform
 import kafka
 
 Record = tuple[bytes, bytes]
@@ -102,6 +103,7 @@ class ConfluentMember(threading.Thread):
             "eager": {},
             "cooperative": {"partition.assignment.strategy": "cooperative-sticky"},
             "static": {"group.instance.id": name},
+            "consumer": {"group.protocol": "consumer"},
         }[style]
         self.stopping = False
         self.consumer = confluent_consumer(brokers, group, settings)
@@ -200,6 +202,8 @@ def main(client: str, *args: str) -> None:
             consume(brokers, topic, group, int(count))
         case "transact", brokers, topic, end if client == "confluent-kafka":
             confluent_transact(brokers, topic, end == "commit")
+        case "transform", brokers, topic, output, group, transactional_id if client == "confluent-kafka":
+            confluent_transform.run(confluent_settings(brokers), topic, output, group, transactional_id)
         case "members", brokers, topic if client == "confluent-kafka":
             confluent_members(brokers, topic)
         case "admin", brokers, topic if client == "confluent-kafka":

@@ -3,64 +3,15 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { confluent, franz, java, kcat } from './clients.js';
 import { Cluster } from './cluster.js';
-import { Members } from './members.js';
+import { Group, Members, PARTITIONS } from './members.js';
 import { SteadyProducer } from './producer.js';
 import { content } from './records.js';
 
 const TOPIC = 'shared';
-const PARTITIONS = 6;
 const cluster = new Cluster();
 
 before(() => cluster.start());
 after(() => cluster.remove());
-
-/** Group is the members of one library that share a topic in one style. */
-class Group {
-	/** All members that were started, including stopped ones. */
-	members = [];
-	#driver;
-
-	constructor(driver, name, style) {
-		this.#driver = driver;
-		this.name = name;
-		this.style = style;
-	}
-
-	get #running() {
-		return this.members.filter((member) => !member.stopped);
-	}
-
-	/** The records that the members have received, in the format of the command consume. */
-	get records() {
-		return new Set(this.members.flatMap((member) => member.records));
-	}
-
-	/** How many partitions each running member has given up. */
-	get revoked() {
-		return this.#running.map((member) => member.revoked);
-	}
-
-	/** Starts members, and waits until each partition has one owner and all members own equally many. */
-	async join(...names) {
-		for (const name of names) this.members.push(this.#driver.start(`${this.name}-${name}`, this.name, this.style));
-		await this.#driver.until(`${this.name} to share the partitions`, () => {
-			const shares = this.#running.map((member) => [...member.partitions]);
-			return new Set(shares.flat()).size === PARTITIONS && shares.every((share) => share.length === PARTITIONS / shares.length);
-		});
-	}
-
-	stop(members = this.#running) {
-		return Promise.all(members.map((member) => this.#driver.stop(member)));
-	}
-
-	/** Waits until the members have received these records, which are KEY|VALUE|HEADERS. */
-	receive(expected) {
-		return this.#driver.until(`${this.name} to receive ${expected.length} records`, () => {
-			const received = new Set([...this.records].map(content));
-			return expected.every((line) => received.has(line));
-		});
-	}
-}
 
 test('groups rebalance, and keep consuming while each broker is killed in turn', async (t) => {
 	await cluster.createTopic(TOPIC, PARTITIONS);

@@ -57,6 +57,32 @@ const commands = {
 		});
 		await consumer.disconnect();
 	},
+
+	async transform(output, groupId, transactionalId) {
+		const input = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+		const producer = kafka.producer({ transactionalId, transactionTimeout: 10_000, idempotent: true, maxInFlightRequests: 1 });
+		await producer.connect();
+		// This fences the previous instance and ends its transaction, which must precede reading the group's offsets.
+		await (await producer.transaction()).abort();
+		const copy = async ({ partition, messages }) => {
+			const transaction = await producer.transaction();
+			await transaction.send({ topic: output, messages: messages.map(({ key, value }) => ({ key: `${groupId}:${key}`, value })) });
+			const offset = `${Number(messages.at(-1).offset) + 1}`;
+			await transaction.sendOffsets({ consumerGroupId: groupId, topics: [{ topic, partitions: [{ partition, offset }] }] });
+			console.log('open');
+			await input.next();
+			await transaction.commit();
+		};
+		const fail = (error) => {
+			console.error(String(error));
+			process.exit(1);
+		};
+		const consumer = kafka.consumer({ groupId, sessionTimeout: 6000, heartbeatInterval: 1000, maxWaitTimeInMs: 500 });
+		consumer.on(consumer.events.CRASH, ({ payload }) => fail(payload.error));
+		await consumer.connect();
+		await consumer.subscribe({ topic, fromBeginning: true });
+		await consumer.run({ autoCommit: false, eachBatch: ({ batch }) => copy(batch).catch(fail) });
+	},
 };
 
 await commands[command](...args);

@@ -13,7 +13,7 @@ const TESTS = `
 	TestIssue434 TestAddRemovePartitions TestPauseIssue489 TestPauseIssueOct2023 TestIssue523 TestIssue648 TestIssue810
 	TestIssue865 TestIssueFetchLargerThanBrokerMaxReadBytes TestPooling TestGroupSimple TestHookPollStart
 	TestConsumeMaxDecompressBatchBytes TestClient_Produce TestIssue769 TestIssue831 TestClient_ProduceLargeMessages
-	TestGroupETL`.trim().split(/\s+/);
+	TestGroupETL TestTxnEtl Test848RegexBrokerResolves`.trim().split(/\s+/);
 
 /** The tests that may fail, and why. All others must pass. */
 const EXCEPTIONS = {
@@ -50,6 +50,7 @@ describe('kgo', { concurrency: 4 }, () => {
 				return;
 			}
 			assert.ok(output.includes(`--- PASS: ${name} `) && /^PASS$/m.test(output), output);
+			assert.doesNotMatch(output, /--- SKIP/, 'a subtest found a feature missing');
 		});
 	}
 });

@@ -87,6 +87,11 @@ export class Process {
 		assert.equal(status, 0, log);
 	}
 
+	/** Sends a signal, such as SIGSTOP or SIGCONT. */
+	signal(name) {
+		this.#child.kill(name);
+	}
+
 	async kill() {
 		this.#child.kill('SIGKILL');
 		await this.#closed;

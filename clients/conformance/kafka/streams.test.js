@@ -1,16 +1,15 @@
-// Kafka Streams, and the transactions that its exactly-once mode needs.
+// Kafka Streams, at least once and exactly once.
 import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
-import { confluent, java, jvm, kcat } from './clients.js';
+import { franz, jvm, kcat } from './clients.js';
 import { Cluster } from './cluster.js';
 import { lines, Process, run, until } from './process.js';
-
-/** Clients retry a transactional request for at least 60 s, so a failure within this time is not a timeout. */
-const AT_ONCE_MS = 30_000;
+import { SteadyProducer } from './producer.js';
+import { CommittedReaders } from './readers.js';
 
 const cluster = new Cluster();
 const dir = await mkdtemp(join(tmpdir(), 'quire-streams-'));
@@ -19,9 +18,9 @@ before(() => cluster.start());
 after(() => Promise.all([rm(dir, { recursive: true }), cluster.remove()]));
 
 /** Starts java/WordCount.java with an empty state directory. It counts the topic NAME-lines into NAME-counts. */
-async function startWordCount(t, name, guarantee) {
+async function startWordCount(t, name, instance, ...settings) {
 	const state = await mkdtemp(join(dir, 'state-'));
-	return new Process(t, [...jvm('WordCount'), cluster.brokers, name, `${name}-lines`, `${name}-counts`, state, guarantee]);
+	return new Process(t, [...jvm('WordCount'), cluster.brokers, name, `${name}-lines`, `${name}-counts`, state, instance, ...settings]);
 }
 
 const createTopics = (name) => Promise.all([cluster.createTopic(`${name}-lines`, 3), cluster.createTopic(`${name}-counts`, 2)]);
@@ -53,7 +52,7 @@ test('Streams counts words, and restores its store from the compacted changelog'
 			for (const word of sentences.flat()) expected[word] = (expected[word] ?? 0) + 1;
 			await kcat.produce(cluster.brokers, 'words-lines', 'none', sentences.map((words, i) => `${i}|${words.join(' ')}`));
 
-			const streams = await startWordCount(t, 'words', 'at_least_once');
+			const streams = await startWordCount(t, 'words', 'only');
 			await streams.until('the counts', async () => isDeepStrictEqual(await latestCounts('words-counts'), expected));
 			await streams.until('the repartition topic to be purged', async () => (await kcat.read(cluster.brokers, 'words-counts-repartition')).length === 0);
 			await streams.stop();
@@ -62,22 +61,48 @@ test('Streams counts words, and restores its store from the compacted changelog'
 	}
 });
 
-test('Streams with exactly_once_v2 fails at once', { timeout: AT_ONCE_MS }, async (t) => {
-	await createTopics('exact');
-	await kcat.produce(cluster.brokers, 'exact-lines', 'none', ['1|one word']);
-	const { status, log } = await (await startWordCount(t, 'exact', 'exactly_once_v2')).exit();
-	assert.equal(status, 1, log);
-	assert.match(log, /TransactionalIdAuthorizationException/);
-	assert.deepEqual(await cluster.records('exact-counts'), []);
-});
+// Without a cache, Streams emits every count. The other settings only shorten the test.
+const EXACTLY_ONCE = ['processing.guarantee=exactly_once_v2', 'statestore.cache.max.bytes=0', 'session.timeout.ms=10000', 'heartbeat.interval.ms=1000'];
 
-for (const [library, error] of [
-	[java, /TransactionalIdAuthorizationException/],
-	[confluent, /TRANSACTIONAL_ID_AUTHORIZATION_FAILED/],
-]) {
-	test(`a transactional producer of ${library.name} fails at once`, { timeout: AT_ONCE_MS }, async () => {
-		await cluster.createTopic(library.name, 1);
-		await assert.rejects(run([...library.driver, 'transact', cluster.brokers, library.name, 'commit'], ['k|v']), error);
-		assert.deepEqual(await cluster.records(library.name), []);
-	});
+/** Returns WORD|COUNT for each word of the records' values, as if they were counted one after another. */
+function runningCounts(records) {
+	const counts = {};
+	return records.flatMap((line) => line.split('|')[1].split(' ')).map((word) => `${word}|${(counts[word] = (counts[word] ?? 0) + 1)}`);
 }
+
+test('three instances with exactly_once_v2 emit each count once while instances and brokers die', async (t) => {
+	await createTopics('exact');
+	const start = (instance) => startWordCount(t, 'exact', instance, ...EXACTLY_ONCE);
+	const instances = await Promise.all(['a', 'b', 'c'].map(start));
+	const producer = new SteadyProducer(t, franz, cluster.brokers, 'exact-lines');
+	const readers = new CommittedReaders(t, cluster, 'exact-counts');
+	async function progress() {
+		await producer.progress();
+		const expected = runningCounts(producer.acknowledged);
+		await Promise.all(instances.map((instance) => instance.until('the counts', () => readers.have(expected))));
+	}
+	await progress();
+
+	await t.test('an instance is killed, and returns without its state', async () => {
+		await instances.pop().kill();
+		await progress();
+		instances.push(await start('c'));
+		await progress();
+	});
+	for (const [i, address] of cluster.brokers.split(',').entries()) {
+		await t.test(`broker ${i + 1} is killed`, () => cluster.whileKilled(address, progress));
+	}
+	await t.test('an instance is paused until the others have taken over', async () => {
+		instances[0].signal('SIGSTOP');
+		await progress();
+		instances[0].signal('SIGCONT');
+		await progress();
+	});
+
+	await producer.stop();
+	const expected = runningCounts(await cluster.records('exact-lines'));
+	await until('the last counts', () => readers.have(expected));
+	await Promise.all(instances.map((instance) => instance.stop()));
+	await readers.assertExactly(expected);
+	t.diagnostic(`${expected.length} counts, and ${(await kcat.readUncommitted(cluster.brokers, 'exact-counts')).length - expected.length} aborted ones`);
+});

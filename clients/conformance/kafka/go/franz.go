@@ -56,13 +56,16 @@ func (c franzClient) consume(group string, count int) error {
 			return err
 		}
 		for _, r := range fetches.Records() {
-			var headers []string
-			for _, h := range r.Headers {
-				headers = append(headers, h.Key+"="+string(h.Value))
-			}
-			printRecord(r.Partition, r.Offset, r.Key, r.Value, headers)
+			printRecord(r.Partition, r.Offset, r.Key, r.Value, franzHeaders(r))
 			count--
 		}
 	}
 	return cl.CommitUncommittedOffsets(ctx)
+}
+
+func franzHeaders(r *kgo.Record) (headers []string) {
+	for _, h := range r.Headers {
+		headers = append(headers, h.Key+"="+string(h.Value))
+	}
+	return headers
 }

@@ -26,11 +26,15 @@ func parseRecord(line string) record {
 }
 
 func printRecord(partition int32, offset int64, key, value []byte, headers []string) {
-	fmt.Printf("%d|%d|%s|%s|%s\n", partition, offset, key, value, strings.Join(headers, ","))
+	fmt.Println(formatRecord(partition, offset, key, value, headers))
+}
+
+func formatRecord(partition int32, offset int64, key, value []byte, headers []string) string {
+	return fmt.Sprintf("%d|%d|%s|%s|%s", partition, offset, key, value, strings.Join(headers, ","))
 }
 
 func main() {
-	if len(os.Args) < 6 {
+	if len(os.Args) < 5 {
 		log.Fatal("usage: franz-go|sarama|kafka-go COMMAND BROKERS TOPIC ARGUMENT...")
 	}
 	brokers, topic := strings.Split(os.Args[3], ","), os.Args[4]
@@ -49,10 +53,16 @@ func main() {
 }
 
 func run(c client, command string, args []string) error {
+	franz, isFranz := c.(franzClient)
+	t, hasTransactions := c.(transformer)
 	switch {
-	case command == "produce":
+	case command == "members" && isFranz:
+		return franz.serveMembers()
+	case command == "transform" && hasTransactions && len(args) == 3:
+		return t.transform(pipeline{output: args[0], group: args[1], transactionalID: args[2]})
+	case command == "produce" && len(args) == 1:
 		return produce(c, args[0])
-	case command == "each":
+	case command == "each" && len(args) == 1:
 		return produceEach(c, args[0])
 	case command == "consume" && len(args) == 2:
 		count, err := strconv.Atoi(args[1])

@@ -43,6 +43,9 @@ final class Driver {
 			case "each" -> driver.produceEach(args[3]);
 			case "consume" -> driver.consume(args[3], Integer.parseInt(args[4]));
 			case "transact" -> driver.transact(args[3].equals("commit"));
+			case "transform" -> Transformer.run(driver, args[3], args[4], args[5]);
+			case "prepare" -> TwoPhaseSink.prepare(driver);
+			case "recover" -> TwoPhaseSink.recover(driver, Long.parseLong(args[3]), Short.parseShort(args[4]));
 			case "members" -> Member.serve(driver);
 			case "admin" -> Administrator.serve(driver);
 			default -> throw new IllegalArgumentException("unknown command " + args[0]);
@@ -102,12 +105,12 @@ final class Driver {
 		return new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
 	}
 
-	private Producer<String, String> producer(Map<String, String> own) {
+	Producer<String, String> producer(Map<String, String> own) {
 		return new KafkaProducer<>(settings(own), new StringSerializer(), new StringSerializer());
 	}
 
 	/** Sends KEY|VALUE lines and waits until all are acknowledged. */
-	private void send(Producer<String, String> producer, String codec, Iterable<String> lines) throws ExecutionException, InterruptedException {
+	void send(Producer<String, String> producer, String codec, Iterable<String> lines) throws ExecutionException, InterruptedException {
 		var results = new ArrayList<Future<?>>();
 		for (var line : lines) {
 			var fields = line.split("\\|");

@@ -18,6 +18,7 @@ final class Member implements ConsumerRebalanceListener {
 			case "eager" -> Map.of();
 			case "cooperative" -> Map.of("partition.assignment.strategy", CooperativeStickyAssignor.class.getName());
 			case "static" -> Map.of("group.instance.id", name);
+			case "consumer" -> Map.of("group.protocol", "consumer");
 			default -> throw new IllegalArgumentException("unknown style " + style);
 		};
 		thread = new Thread(() -> consume(driver, group, settings));
