@@ -66,7 +66,12 @@ const commands = {
 		await (await producer.transaction()).abort();
 		const copy = async ({ partition, messages }) => {
 			const transaction = await producer.transaction();
-			await transaction.send({ topic: output, messages: messages.map(({ key, value }) => ({ key: `${groupId}:${key}`, value })) });
+			// Each send has one partition. When kafkajs retries a send, it skips the brokers that have responded, and so silently drops
+			// the records of a partition whose leadership has moved to one of them.
+			const copies = messages.map(({ key, value }) => ({ key: `${groupId}:${key}`, value, partition: key.at(-1) % 2 }));
+			for (const target of new Set(copies.map((m) => m.partition))) {
+				await transaction.send({ topic: output, messages: copies.filter((m) => m.partition === target) });
+			}
 			const offset = `${Number(messages.at(-1).offset) + 1}`;
 			await transaction.sendOffsets({ consumerGroupId: groupId, topics: [{ topic, partitions: [{ partition, offset }] }] });
 			console.log('open');

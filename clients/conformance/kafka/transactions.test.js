@@ -60,8 +60,14 @@ test('five libraries consume, transform and produce exactly once', async (t) => 
 		const input = [...producer.acknowledged];
 		await all(({ library }) => until(`the copies of ${library.name}`, () => readers.have(copies(library, input))));
 	}
-	const survive = (fault, inject) =>
-		t.test(fault, (t) => inject().then(progress).finally(() => takeErrors().forEach((error) => t.diagnostic(`restarted ${error}`))));
+	async function survive(fault, inject) {
+		try {
+			await inject();
+			await progress();
+		} finally {
+			t.diagnostic([fault, ...takeErrors()].join('\n    restarted '));
+		}
+	}
 
 	await t.test('without faults, no library reports an error', () => progress().finally(() => assert.deepEqual(takeErrors(), [])));
 	await survive('an instance is killed during a transaction', () => all(({ workers }) => workers[0].interrupt('SIGKILL')));
