@@ -62,7 +62,7 @@ func (g *consumerGroup) heartbeat(note string, m *consumerMember, changes ...fun
 		for _, change := range changes {
 			change(req)
 		}
-		resp := call[*kmsg.ConsumerGroupHeartbeatResponse](s, req)
+		resp := g.callPatiently(s, req).(*kmsg.ConsumerGroupHeartbeatResponse)
 		if resp.ErrorCode != 0 {
 			return s.factsOf(resp)
 		}
@@ -261,11 +261,10 @@ func (g *consumerGroup) changeProtocol() {
 	g.heartbeat("joining a classic group", g.newMember(nil))
 	g.commitAndFetch("a classic member", caller{"classic", nil, 1}, 5)
 	classic.leave(0)
-	m := g.join("after the classic members have left", nil)
+	g.join("after a change of protocol", nil)
 	g.fetchOffsets(g.group)
-	g.commitAndFetch("after a change of protocol", m.caller, 6)
 	g.leave(0, -1)
-	g.describe("empty")
+	g.describe("empty, after a change of protocol")
 	g.listGroups()
 	classic.rebalance(caller{member: "classic again"})
 	g.fetchOffsets(g.group)

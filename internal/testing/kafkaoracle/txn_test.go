@@ -155,6 +155,7 @@ func (c txnCase) endInEachState() {
 	restarted.describe("after a restart")
 	restarted.end("after a restart", true)
 	c.end("again, after a restart", true)
+	c.tryAll("fenced between transactions", c.txnProducer)
 	c.compare("ListOffsets: after markers", func(s *side) facts { return facts{"end": fmt.Sprint(s.offset(c.other, latest))} })
 }
 
@@ -299,7 +300,7 @@ func (c txnCase) loseTopic() {
 }
 
 func (c txnCase) timeOut() {
-	c.txnProducer = c.restart("a short timeout", 3000)
+	c.txnProducer = c.restart("a short timeout", 5000)
 	c.begin()
 	for _, s := range c.sides() {
 		c.awaitState(s, func(state string) bool { return state == "CompleteAbort" })

@@ -33,7 +33,7 @@ type txnProducer struct {
 }
 
 // callPatiently is like call, but retries the errors with which a coordinator asks for that. Kafka sends them while it writes
-// markers, and Quire when a producer changes its connection.
+// markers, and Quire when a client changes its connection.
 func (r *run) callPatiently(s *side, req kmsg.Request) (resp kmsg.Response) {
 	transient := []string{"CONCURRENT_TRANSACTIONS", "COORDINATOR_LOAD_IN_PROGRESS"}
 	await(r.t, s.name+" to accept "+kmsg.NameForKey(req.Key()), func() bool {
@@ -202,7 +202,7 @@ func (p *txnProducer) describe(note string) {
 		if t.ErrorCode == 0 {
 			result["State"], result["TimeoutMillis"] = t.State, fmt.Sprint(t.TimeoutMillis)
 			result["producer"] = p.describeEpoch(s, producerEpoch{t.ProducerID, t.ProducerEpoch})
-			result["has a start"] = fmt.Sprint(t.StartTimestamp >= p.start)
+			result["has a start while "+t.State] = fmt.Sprint(t.StartTimestamp >= p.start)
 		}
 		for _, topic := range t.Topics {
 			result["partitions of "+topic.Topic] = fmt.Sprint(slices.Sorted(slices.Values(topic.Partitions)))
