@@ -14,13 +14,7 @@ import { lines } from './process.js';
 
 /** The tests and subtests that fail, by reason. All others must pass. */
 const EXPECTED_FAILURES = {
-	'Quire has no Kafka transactions': [
-		'TestClientAddOffsetsToTxn',
-		'TestClientAddPartitionsToTxn',
-		'TestClientFindCoordinator',
-		'TestClientInitProducerId',
-		'TestClientTxnOffsetCommit',
-	],
+	'Quire allows a transaction timeout of 8 hours': ['TestClientInitProducerId'],
 	'it needs segments of 200 bytes to start a compaction, and Quire has at least 64 KiB': ['TestReaderReadCompactedMessage'],
 	'Kafka clients cannot set SCRAM credentials': ['TestAlterUserScramCredentials', 'TestDescribeUserScramCredentials'],
 	'Kafka clients cannot manage ACLs': ['TestClientCreateACLs', 'TestClientDeleteACLs', 'TestClientDescribeACLs'],
@@ -86,14 +80,23 @@ const needsNoBroker = (name) => name.startsWith('TestErrorCannotConnect');
 
 describe('kafka-go without a broker', () => names.filter(needsNoBroker).forEach(declare));
 
-// Most of these tests spend their time waiting.
-describe('kafka-go', { concurrency: 4 }, () => {
-	let broker;
-	before(async () => {
-		const listeners = ['--kafka', '127.0.0.1:9092', '--kafka-external', '127.0.0.1:9093'];
-		const advertised = ['--kafka-advertise', 'localhost', '--kafka-external-advertise', 'localhost'];
-		broker = await Broker.create(...listeners, ...advertised, '--kafka-auto-create', '1', '--memory', '1GiB');
+/** Declares tests that share a broker, which advertises this host. Most of them spend their time waiting. */
+function declareWithBroker(host, tests) {
+	describe(`kafka-go with a broker at ${host}`, { concurrency: 4 }, () => {
+		let broker;
+		before(async () => {
+			const listeners = ['--kafka', '127.0.0.1:9092', '--kafka-external', '127.0.0.1:9093'];
+			const advertised = ['--kafka-advertise', host, '--kafka-external-advertise', host];
+			broker = await Broker.create(...listeners, ...advertised, '--kafka-auto-create', '1', '--memory', '1GiB');
+		});
+		after(() => broker.remove());
+		tests.forEach(declare);
 	});
-	after(() => broker.remove());
-	names.filter((name) => !needsNoBroker(name)).forEach(declare);
-});
+}
+
+// Quire accepts a transaction's requests only from a client that keeps its connection. The tests' Transport has a Resolver,
+// and then reuses a connection only if the broker advertises an IP address.
+const keepsConnection = (name) => name.includes('Txn');
+
+declareWithBroker('localhost', names.filter((name) => !needsNoBroker(name) && !keepsConnection(name)));
+declareWithBroker('127.0.0.1', names.filter(keepsConnection));

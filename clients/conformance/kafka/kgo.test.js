@@ -18,6 +18,7 @@ const TESTS = `
 /** The tests that may fail, and why. All others must pass. */
 const EXCEPTIONS = {
 	TestConsumeRegex: 'it needs the topic __consumer_offsets',
+	Test848RegexBrokerResolves: 'it needs the topic __consumer_offsets',
 };
 
 const exec = promisify(execFile);
@@ -35,6 +36,8 @@ after(() => Promise.all([rm(dir, { recursive: true }), cluster.remove()]));
 async function runTest(name) {
 	const env = { KGO_TEST_RECORDS: '50000', KGO_LOG_LEVEL: 'none', ...process.env, KGO_SEEDS: cluster.brokers };
 	const args = ['-test.v', '-test.timeout=5m', `-test.run=^${name}$`];
+	// Its subtest for KIP-848 skips itself unless an earlier test of the process has asked for the broker's versions.
+	if (name === 'TestGroupSimple') args.push('-test.count=2');
 	const { stdout, stderr } = await exec(binary, args, { env, maxBuffer: 64 << 20 }).catch((failure) => failure);
 	return stdout + stderr;
 }
@@ -50,7 +53,7 @@ describe('kgo', { concurrency: 4 }, () => {
 				return;
 			}
 			assert.ok(output.includes(`--- PASS: ${name} `) && /^PASS$/m.test(output), output);
-			assert.doesNotMatch(output, /--- SKIP/, 'a subtest found a feature missing');
+			for (const [, skipped] of output.matchAll(/--- SKIP: (\S+)/g)) assert.ok(output.includes(`--- PASS: ${skipped} `), `${skipped} never ran:\n${output}`);
 		});
 	}
 });
