@@ -15,6 +15,7 @@ import { lines } from './process.js';
 /** The tests and subtests that fail, by reason. All others must pass. */
 const EXPECTED_FAILURES = {
 	'Quire allows a transaction timeout of 8 hours': ['TestClientInitProducerId'],
+	'it commits with an instance ID that no member has, which Kafka 3.9 rejects too': ['TestClientTxnOffsetCommit'],
 	'it needs segments of 200 bytes to start a compaction, and Quire has at least 64 KiB': ['TestReaderReadCompactedMessage'],
 	'Kafka clients cannot set SCRAM credentials': ['TestAlterUserScramCredentials', 'TestDescribeUserScramCredentials'],
 	'Kafka clients cannot manage ACLs': ['TestClientCreateACLs', 'TestClientDeleteACLs', 'TestClientDescribeACLs'],

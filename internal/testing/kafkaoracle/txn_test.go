@@ -266,6 +266,7 @@ func (c txnCase) commitAsMember() {
 		{member.member, member.instance, 2},
 		{"nobody", nil, 1},
 		{"nobody", member.instance, 1},
+		{member.member, new("unknown"), 1},
 	} {
 		c.sendOffset("in a stable group", c.group, by, c.at, int64(10+i))
 	}
