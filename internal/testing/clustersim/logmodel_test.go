@@ -82,7 +82,7 @@ func (w *world) modelOf(topic string) *logModel {
 	return &logModel{
 		w: w, topic: topic, rejected: map[int]error{}, writes: map[int]write{}, places: map[int]kafkaPlace{},
 		removals:  removals{byKey: map[string][]int{}, erasable: map[string]int{}, erasedAt: map[int]time.Time{}},
-		kafkaTxns: kafkaTxns{unsettled: map[string]int{}},
+		kafkaTxns: kafkaTxns{committedAt: map[int]time.Time{}, unsettled: map[string]int{}},
 	}
 }
 

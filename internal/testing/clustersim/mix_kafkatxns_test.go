@@ -34,6 +34,8 @@ type kafkaTxns struct {
 	transactional bool
 	// txns has the records of each transaction.
 	txns [][]int
+	// committedAt has an entry for each of those records: the time at which its commit was acknowledged, or zero.
+	committedAt map[int]time.Time
 	// unsettled maps a producer to the index of its first transaction that may still be open.
 	unsettled map[string]int
 	// delayed has the acknowledged records that an open transaction may still hide, in order.
@@ -49,6 +51,12 @@ func (l *logModel) releaseAcks() {
 	for ; len(l.delayed) > 0 && l.delayed[0].txns <= oldest; l.delayed = l.delayed[1:] {
 		l.acked = append(l.acked, l.delayed[0].record)
 	}
+}
+
+// mayBeOpenAfter reports whether a record's transaction may have been undecided at some time from t on.
+func (x *kafkaTxns) mayBeOpenAfter(n int, t time.Time) bool {
+	at, transactional := x.committedAt[n]
+	return transactional && (at.IsZero() || !at.Before(t))
 }
 
 // txnStatus is like kafkaStatus for a producer whose transaction may have timed out.
@@ -144,6 +152,7 @@ func (p *txnProducer) transact(ctx context.Context, abandon bool) error {
 	if p.settle(); commit {
 		for n, at := range places {
 			p.place(p.id, n, at)
+			p.committedAt[n] = time.Now()
 		}
 		p.allWritten(p.a, list, nil)
 	}
@@ -157,6 +166,7 @@ func (p *txnProducer) send(ctx context.Context, places map[int]kafkaPlace) (list
 		partition, txn := p.kafkaPartition(key), p.unsettled[p.id]
 		r := p.newRecord(p.session, key, partition, kafkaForm)
 		list, p.txns[txn], p.rejected[p.sent] = append(list, r), append(p.txns[txn], p.sent), errNoCommit
+		p.committedAt[p.sent] = time.Time{}
 		p.c.Produce(p.w.ctx, toKafka(r, partition), func(sent *kgo.Record, err error) {
 			places[numberOf(r)], failure = kafkaPlace{sent.Partition, sent.Offset}, cmp.Or(failure, err)
 		})

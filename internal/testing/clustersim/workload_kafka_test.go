@@ -109,6 +109,13 @@ type kafkaConsumer struct {
 	log  *partitionedLog
 	view *view
 	next map[int32]int64
+	// taken is when the backup of a restored topic began. It is zero for the original.
+	taken time.Time
+}
+
+// mayBeHole also allows for a restore, which aborts the transactions that were open at its cut.
+func (c *kafkaConsumer) mayBeHole(at kafkaPlace) bool {
+	return c.log.mayBeHole(at) || !c.taken.IsZero() && c.log.mayBeOpenAfter(c.log.records[at], c.taken)
 }
 
 // newKafkaConsumer returns a consumer that the caller must close.
@@ -116,14 +123,14 @@ func (l *partitionedLog) newKafkaConsumer(s source, name string) *kafkaConsumer 
 	opts := []kgo.Opt{kgo.ConsumeTopics(s.topic), kgo.ConsumeStartOffset(kgo.NewOffset().At(0)), kgo.ConsumeResetOffset(kgo.NoResetOffset())}
 	opts = append(opts, l.metadataAge(), kgo.KeepControlRecords())
 	opts = append(opts, s.kafkaOptions()...)
-	c := &kafkaConsumer{l.w.dialKafka(name, opts...), l, l.view(name + " of " + s.topic), map[int32]int64{}}
+	c := &kafkaConsumer{l.w.dialKafka(name, opts...), l, l.view(name + " of " + s.topic), map[int32]int64{}, s.taken}
 	c.view.wholePartitions, c.view.kafka = true, true
 	return c
 }
 
 func (c *kafkaConsumer) poll(ctx context.Context, a *actor) (records []*kgo.Record) {
 	for _, r := range pollKafka(ctx, a, c.kafkaClient) {
-		for c.next[r.Partition] < r.Offset && c.log.mayBeHole(kafkaPlace{r.Partition, c.next[r.Partition]}) {
+		for c.next[r.Partition] < r.Offset && c.mayBeHole(kafkaPlace{r.Partition, c.next[r.Partition]}) {
 			c.next[r.Partition]++
 		}
 		if r.Offset != c.next[r.Partition] {
@@ -131,7 +138,7 @@ func (c *kafkaConsumer) poll(ctx context.Context, a *actor) (records []*kgo.Reco
 		}
 		c.next[r.Partition] = r.Offset + 1
 		if at := (kafkaPlace{r.Partition, r.Offset}); r.Attrs.IsControl() {
-			if !c.log.mayBeHole(at) {
+			if !c.mayBeHole(at) {
 				a.w.failf("kafka-offsets", "%s got a marker in place of the record at %v", c.view.name, at)
 			}
 			continue
