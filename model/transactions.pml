@@ -124,21 +124,25 @@ inline apply(which, nth, verb) {
 inline serve(c) {
 	if
 	:: FENCED -> reply(c, FATAL)
-	:: !FENCED && !ADMITS(c) -> challenged = challenged | MASK(c); reply(c, RETRY)
-	:: else ->
-		entry.conn = c;
-		entryChanged();
+	:: !FENCED && request[c].kind == ADD && DECIDED -> reply(c, RETRY)
+	:: !FENCED && request[c].kind != ADD && entry.phase != OPEN ->
 		if
-		:: request[c].kind == ADD && DECIDED -> reply(c, RETRY)
-		:: request[c].kind == ADD && !DECIDED ->
+		:: entry.phase == request[c].kind -> start(c, entry.phase, entry.members)
+		:: else -> reply(c, (entry.phase == FINISHED(request[c].kind) -> OK : FATAL))
+		fi
+	:: else ->
+		if
+		:: !ADMITS(c) -> challenged = challenged | MASK(c); reply(c, RETRY)
+		:: ADMITS(c) && request[c].kind == ADD ->
+			entry.conn = c; entryChanged();
 			entry.number = entry.number + (entry.phase != OPEN);
 			entry.phase = OPEN;
 			entry.members = entry.members | MASK(request[c].part);
 			start(c, BEGIN, MASK(request[c].part))
-		:: request[c].kind != ADD && (entry.phase == OPEN || entry.phase == request[c].kind) ->
+		:: else ->
+			entry.conn = c; entryChanged();
 			entry.phase = request[c].kind;
 			start(c, entry.phase, entry.members)
-		:: else -> reply(c, (entry.phase == FINISHED(request[c].kind) -> OK : FATAL))
 		fi
 	fi;
 	request[c].kind = 0; request[c].part = 0

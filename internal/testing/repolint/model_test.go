@@ -150,7 +150,7 @@ func TestModel(t *testing.T) {
 }
 
 var (
-	modelViolation = regexp.MustCompile(`assertion violated \(+(\w+).*\(at depth (\d+)\)`)
+	modelViolation = regexp.MustCompile(`assertion violated \(*(\w+).*\(at depth (\d+)\)`)
 	modelStates    = regexp.MustCompile(`(\d+) states, stored`)
 )
 
