@@ -74,7 +74,7 @@ func TestMistypedCommandGetsSuggestion(t *testing.T) {
 		"topic ls":                  "did you mean `quire topic list`?",
 		"topic lsit":                "did you mean `quire topic list`?",
 		"tpoic list":                "did you mean `quire topic list`?",
-		"status":                    "did you mean `quire cluster status`?",
+		"status":                    "did you mean `quire cluster status` or `quire standby status`?",
 		"publish t":                 "did you mean `quire produce`?",
 		"queue redrive t q":         "did you mean `quire queue dead redrive`?",
 		"topic list --jsn":          "did you mean `--json`?",
