@@ -27,9 +27,9 @@ func TestFewerReplicasLowerQuorumOfSegmentWithVacantSlot(t *testing.T) {
 		time.Sleep(time.Minute)
 		setReplicas("3")
 		time.Sleep(time.Minute)
-		n3.kill(false)
+		restart := killProcess(w, n3)
 		w.within(2*failoverTime, "minority-stall", produce(w.via(n1), "t", 1))
-		n3.start()
+		restart()
 		w.must(w.admin.Admin().CancelDrain(w.ctx, n2.name))
 	})
 }
