@@ -101,7 +101,11 @@ func explainTimeout(err, refusal error) error {
 	if !errors.As(err, &late) || !errors.As(refusal, &last) || last.Code == status.Unknown {
 		return err
 	}
-	return &status.Error{Code: status.NoQuorum, Message: late.Message + ": " + last.Message, Err: late.Err}
+	explained := &status.Error{Code: status.NoQuorum, Message: late.Message + ": " + last.Message, Err: late.Err}
+	if last.Reason == status.ReasonReadOnly {
+		explained.Code, explained.Reason = late.Code, last.Reason // no replica is missing
+	}
+	return explained
 }
 
 // explainReadTimeout is like explainTimeout for a request that only reads or claims records. If the broker's rejection

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
 )
 
 func TestProcessAppliesEffectsOnceAcrossReadOnlyPeriod(t *testing.T) {
@@ -41,4 +43,17 @@ func TestProcessAppliesEffectsOnceAcrossReadOnlyPeriod(t *testing.T) {
 			f.expectCopies(20)
 		})
 	}
+}
+
+func TestTimeoutOnReadOnlyClusterBlamesNoReplica(t *testing.T) {
+	testTx(t, 1, func(t *testing.T, f txFixture) {
+		_, err := f.c.Admin().SetReadOnly(t.Context(), true)
+		f.expectCode(err, "")
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		_, err = f.c.Produce(ctx, "orders", record.Record{Value: []byte("late")})
+		if status.CodeOf(err) != status.Timeout || status.ReasonOf(err) != status.ReasonReadOnly {
+			t.Errorf("got %v, want a timeout with the reason read_only", err)
+		}
+	})
 }
