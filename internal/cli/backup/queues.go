@@ -127,7 +127,29 @@ func (q *queueRestore) list(ctx context.Context, limit int) error {
 	if err := q.eachJob(ctx, func() int { return len(q.jobs) }, note); err != nil {
 		return err
 	}
-	return q.x.from.eachLetter(ctx, q.x.result.Topic, q.name, q.unerased(note))
+	return q.listLetters(ctx, q.unerased(note))
+}
+
+// listLetters lists the dead letters until it has as many as the queue counts. A job that died just before the backup is in no listing
+// until the queue has written its letter.
+func (q *queueRestore) listLetters(ctx context.Context, visit jobVisitor) error {
+	d, err := q.x.from.Queue(q.x.result.Topic, q.name).Describe(ctx)
+	if err != nil {
+		return err
+	}
+	var missing int64
+	for range maxListings {
+		missing = int64(d.Dead + d.OverQuota)
+		err := q.x.from.eachLetter(ctx, q.x.result.Topic, q.name, func(p keyindex.Place, j *quirev1.RestoredJob) error {
+			missing--
+			return visit(p, j)
+		})
+		if err != nil || missing <= 0 {
+			return err
+		}
+	}
+	q.x.warn("queue %q may lack %d of its dead letters: restore the whole backup to see them", q.name, missing)
+	return nil
 }
 
 // see is the queue's visitor for pairLogs.

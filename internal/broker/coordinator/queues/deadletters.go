@@ -128,7 +128,7 @@ func (dl *deadLetters) list(ctx context.Context, m *quirev1.ListDeadLettersReque
 // awaitWritten waits for all shards of the queue to write their pending dead letters, and returns the total
 // number of dead letters in the other shards.
 func (dl *deadLetters) awaitWritten(ctx context.Context) (elsewhere uint64, err error) {
-	if err := dl.job.await(ctx); err != nil {
+	if _, err := dl.count(ctx); err != nil {
 		return 0, err
 	}
 	return dl.counter.countElsewhere(ctx)
@@ -136,6 +136,9 @@ func (dl *deadLetters) awaitWritten(ctx context.Context) (elsewhere uint64, err 
 
 // count waits briefly for this shard's pending dead letters to be written, and returns its number of dead letters.
 func (dl *deadLetters) count(ctx context.Context) (uint64, error) {
+	dl.q.mu.Lock()
+	dl.submit() // those of the previous coordinator, if the queue has just been loaded
+	dl.q.mu.Unlock()
 	err := dl.job.await(ctx)
 	dl.q.mu.Lock()
 	defer dl.q.mu.Unlock()
