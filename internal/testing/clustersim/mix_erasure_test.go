@@ -116,11 +116,11 @@ func (e *eraser) searchStorage() {
 	}
 }
 
-// checkErasableJob checks that a delivered job was not erased before, and lets an erasure of its key end its lease.
+// checkErasableJob checks that a delivered job was not erased before, and lets an erasure of its key end its lease. So does any
+// erasure after compaction has removed the record, because the queue then no longer knows the key.
 func (m *mix) checkErasableJob(worker string, job client.Job, requested time.Time) {
 	m.checkNotErased(worker, job.Record, requested)
 	if l, n := m.w.audit.leases[job.Receipt], numberOf(job.Record); l != nil {
-		erasable, key := m.erasable, string(job.Key)
-		l.erasable = func() bool { return n <= erasable[key] }
+		l.erasable = func() bool { return len(m.erasable) > 0 && m.mayBeGone(n) }
 	}
 }

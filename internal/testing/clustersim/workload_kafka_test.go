@@ -178,7 +178,8 @@ func (m *mix) memberOptions(a *actor, group string) func(member int) []kgo.Opt {
 	if m.has("broker-assigns") {
 		shared, a.timeout = append(shared, kgo.ServerSideBalancer()), a.timeout+brokerSession
 	}
-	static := chance(3)
+	// A static leader that restarts gets its old assignment, and franz-go then overlooks the partitions that were added meanwhile.
+	static := chance(3) && (!m.grows || m.has("broker-assigns"))
 	return func(member int) []kgo.Opt {
 		if static {
 			return append(slices.Clone(shared), kgo.InstanceID(fmt.Sprint("instance", member)))
