@@ -9,6 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage"
@@ -56,6 +57,7 @@ func TestReadWithCatalogEntryFromBeforeReplacementFindsSurvivors(t *testing.T) {
 	for states, settings := range map[string]map[string]string{"lll": {}, "rru": nil} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newTieredBroker(t, settings)
+			b.restart(func(c *node.Config) { c.Rewrite.Disabled = true }) // it would abort the replacement that the test begins
 			b.write(3)
 			b.expectStates(states)
 			before := topicT(t, b.Broker).Info().Ranges[0]
