@@ -46,8 +46,8 @@ type Append struct {
 	// Ops, Single and Loads belong to AppendKeyOps. Ops lists the operations, such as puts and deletes. Single is set
 	// if KeyWrite.Append created the append for one operation. Loads holds the current values of keys that the
 	// operations need, which the driver has read from disk.
-	Ops    []KeyWrite
 	Single bool
+	Ops    []KeyWrite
 	Loads  []Load
 	Began  quorum.Instant
 	Done   func(Result, error)
@@ -62,11 +62,11 @@ type Append struct {
 	// WantIDs asks for Result.IDs of an AppendBatch. The append then waits for a quorum, whatever the topic's settings,
 	// because a batch that has not committed can still be appended again at other offsets.
 	WantIDs bool
-	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
-	UploadKey string
 	// Priority determines whether Batch may use the reserve of a full disk. Only the broker sets it, for records that it
 	// builds itself. The leader derives the priority of key operations.
 	Priority batch.Priority
+	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
+	UploadKey string
 	// Accepted, if not nil, is set when the batch is passed to the log.
 	Accepted *atomic.Bool
 

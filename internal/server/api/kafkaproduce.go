@@ -22,9 +22,9 @@ type KafkaBatch struct {
 	Topic     string
 	Partition int32
 	// ProducerID is negative if the producer is not idempotent. Sequence is the number of the first record.
+	Sequence   int32
 	ProducerID int64
 	Epoch      int16
-	Sequence   int32
 	// Transactional is set if the batch belongs to its producer's open transaction.
 	Transactional bool
 	// Numbered is set if the server has chosen ProducerID and Sequence for a producer that is not idempotent. The batch

@@ -73,12 +73,12 @@ type laneBatch struct {
 	timeout time.Duration
 	silent  bool
 
-	state    attemptState
-	attempts int
-	// result is the outcome of the last attempt, and finally that of the batch.
-	result api.KafkaAppended
 	// ambiguous is set if an attempt has failed, but may have been stored or may still be.
 	ambiguous bool
+	state     attemptState
+	attempts  int
+	// result is the outcome of the last attempt, and finally that of the batch.
+	result api.KafkaAppended
 
 	// The remaining fields belong to the driver.
 	target appender
