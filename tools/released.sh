@@ -8,7 +8,8 @@
 # writes a backup to internal/cli/backup/testdata/released/COMMIT. No token is kept. A build that can use a bucket gets
 # a tiered topic, and the bucket is saved beside the data with its recovery manifests and a backup. A build with
 # transactions gets some, and delayed jobs. A build with a Kafka port gets the data of all servers, Kafka records and groups,
-# two imports, waiting retries and dead letters.
+# two imports, waiting retries and dead letters. A build with Kafka's transactions gets three, of which one stays open, and a KIP-848
+# group, a topic with LogAppendTime, a compacted partition and an added one.
 #
 # QUIRE_RELEASED may name a binary of the commit, which is then not built.
 #
@@ -112,11 +113,31 @@ write_readings() {
 	files=(readings "${files[@]}")
 }
 
+# write_partitions adds a partition to one topic, and waits until compaction has replaced a segment of another.
+write_partitions() {
+	local value
+	q topic create grown --partitions 1 --partitioner murmur2
+	for value in a1 d1; do q produce grown --key ${value:0:1} --value $value; done
+	q topic set grown partitions=2 --yes
+	for value in a2 d2; do q produce grown --key ${value:0:1} --value $value; done
+	q topic create compacted --partitions 1
+	for value in a1 b1 a2 a3; do q produce compacted --key ${value:0:1} --value $value; done
+	q topic set compacted compact=true compact-within=1s --yes
+	until [[ $(q consume compacted) == $'b1\na3' ]]; do kill -0 "$broker" && sleep 0.5; done
+}
+
 # write_kafka fills a partitioned topic through the Kafka port, and imports it twice. The broker is its own source, so that a test
 # can resume the imports: their checkpoints name the source's cluster and topic ID.
 write_kafka() {
+	local level10=false
 	q topic create clicks --partitions 3
-	"$dir/kafkawriter" "$kafka" >"$dir/kafka"
+	if [[ $(q --help) == *kafka-txn* ]]; then
+		level10=true
+		q topic create ledger --partitions 2
+		q topic create stamped --partitions 1 --kafka-configs message.timestamp.type=LogAppendTime
+		write_partitions
+	fi
+	"$dir/kafkawriter" -level10=$level10 "$kafka" >"$dir/kafka"
 	q import kafka --from "$kafka" --topic clicks --into clicks-copy
 	q import kafka --from "$kafka" --topic clicks --into clicks-elastic --elastic
 	files=(kafka "${files[@]}")

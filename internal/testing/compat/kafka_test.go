@@ -24,6 +24,11 @@ type kafkaData struct {
 	Records      []*kgo.Record
 	Stored, Next []byte
 	Offsets      map[string]map[int32]int64
+	Open         struct {
+		ID    int64
+		Epoch int16
+	}
+	Appended time.Time
 }
 
 // What Kafka clients and an import wrote survives in every form in which a release stores it.
@@ -46,12 +51,50 @@ func TestKafkaFormAndPartitionerSurvive(t *testing.T) {
 	}
 }
 
-func (b *releasedBroker) checkKafkaData(f fixture) {
+func TestConsumerGroupsAppendTimesAndChangedPartitionsSurvive(t *testing.T) {
+	for _, source := range []string{"data directory", "recovery manifest", "backup in a bucket"} {
+		t.Run(source, func(t *testing.T) {
+			f := restore(t, txnBuild, source)
+			b := serveReleased(t, f)
+			req := kmsg.ConsumerGroupDescribeRequest{Groups: []string{"assigned"}}
+			resp, err := req.RequestWith(b.ctx, b.kafka())
+			b.must(err)
+			b.must(kerr.ErrorForCode(resp.Groups[0].ErrorCode)) // a classic group is not found
+			b.checkKafkaData(f)
+			b.checkCommitted("compacted", "0:1 b1", "0:3 a3")
+			b.checkCommitted("grown", "0:0 a1", "0:1 d1", "0:2 a2", "1:0 d2")
+
+			b.must(b.kafka().ProduceSync(b.ctx, &kgo.Record{Topic: "stamped"}).FirstErr())
+			stamped := b.fetch("stamped", 2)
+			b.expect("time of the append", stamped[0].Timestamp, b.loadKafkaData(f).Appended)
+			for _, r := range stamped {
+				b.expect(fmt.Sprint("LogAppendTime at offset ", r.Offset), r.Attrs.TimestampType() == 1, true)
+			}
+		})
+	}
+}
+
+// checkCommitted checks the records that a read_committed consumer and a native reader get. Each has the form "PARTITION:OFFSET VALUE".
+func (b *releasedBroker) checkCommitted(topic string, want ...string) {
+	b.t.Helper()
+	var got, values []string
+	for _, r := range b.fetch(topic, len(want), kgo.FetchIsolationLevel(kgo.ReadCommitted())) {
+		got, values = append(got, fmt.Sprintf("%d:%d %s", r.Partition, r.Offset, r.Value)), append(values, string(r.Value))
+	}
+	sorted := func(s []string) []string { return slices.Sorted(slices.Values(s)) }
+	b.expect("records of "+topic, sorted(got), want)
+	b.expect("values of "+topic+" for a native reader", sorted(b.values(topic)), sorted(values))
+}
+
+func (b *releasedBroker) loadKafkaData(f fixture) (data kafkaData) {
 	text, err := os.ReadFile(filepath.Join(f.dir, "kafka"))
 	b.must(err)
-	var data kafkaData
 	b.must(json.Unmarshal(text, &data))
+	return data
+}
 
+func (b *releasedBroker) checkKafkaData(f fixture) {
+	data := b.loadKafkaData(f)
 	b.expect("records", describe(b.fetch("clicks", len(data.Records))), describe(data.Records))
 	b.expect("records for a native reader", len(b.values("clicks")), len(data.Records))
 	b.checkSeekByTime(data.Records)
@@ -71,8 +114,8 @@ func (b *releasedBroker) kafka(opts ...kgo.Opt) *kgo.Client {
 }
 
 // fetch returns the first n records of a topic.
-func (b *releasedBroker) fetch(topic string, n int) (records []*kgo.Record) {
-	for c := b.kafka(kgo.ConsumeTopics(topic)); len(records) < n; {
+func (b *releasedBroker) fetch(topic string, n int, opts ...kgo.Opt) (records []*kgo.Record) {
+	for c := b.kafka(append(opts, kgo.ConsumeTopics(topic))...); len(records) < n; {
 		fetches := c.PollFetches(b.ctx)
 		b.must(fetches.Err())
 		records = append(records, fetches.Records()...)

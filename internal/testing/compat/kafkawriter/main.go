@@ -1,15 +1,19 @@
 // Command kafkawriter writes the Kafka part of a release's test data, for tools/released.sh:
 //
-//	kafkawriter HOST:PORT
+//	kafkawriter [-level10] HOST:PORT
 //
 // The broker must have the topic clicks, with three partitions. The command prints what the broker has acknowledged as JSON,
 // which the tests of package compat compare with what a later build returns.
+//
+// With -level10, it also writes transactions to the topic ledger, a record to the topic stamped, which must have LogAppendTime,
+// and the offsets of a group with the consumer protocol (KIP-848).
 package main
 
 import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"hash/crc32"
 	"log"
@@ -35,6 +39,10 @@ type written struct {
 	Stored, Next []byte
 	// Offsets has the committed offsets of each group, by partition.
 	Offsets map[string]map[int32]int64
+	// Open is the producer of the open transaction.
+	Open producer
+	// Appended is the time of the record in the topic stamped.
+	Appended time.Time
 }
 
 type writer struct {
@@ -44,12 +52,13 @@ type writer struct {
 }
 
 func main() {
-	if len(os.Args) != 2 {
-		log.Fatal("usage: kafkawriter HOST:PORT")
+	level10 := flag.Bool("level10", false, "also use the features of level 10")
+	if flag.Parse(); flag.NArg() != 1 {
+		log.Fatal("usage: kafkawriter [-level10] HOST:PORT")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	w := &writer{ctx: ctx, address: os.Args[1]}
+	w := &writer{ctx: ctx, address: flag.Arg(0)}
 	w.produce("plain", kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	w.produce("gzip", kgo.DisableIdempotentWrite(), kgo.ProducerBatchCompression(kgo.GzipCompression()))
 	w.produce("snappy", kgo.ProducerBatchCompression(kgo.SnappyCompression()))
@@ -59,6 +68,12 @@ func main() {
 	w.Offsets = map[string]map[int32]int64{"analytics": {0: 7, 1: 20, 2: 0}, "archive": {1: 3}}
 	w.commitAsMember("analytics")
 	w.commitWithoutMember("archive")
+	if *level10 {
+		w.Offsets["assigned"] = map[int32]int64{0: 2, 2: 11}
+		w.commitAsMember("assigned", kgo.ServerSideBalancer())
+		w.writeTransactions()
+		w.produceStamped()
+	}
 	check(json.NewEncoder(os.Stdout).Encode(w.written))
 }
 
@@ -131,8 +146,8 @@ func encode(r *kgo.Record, producer int64, epoch int16, sequence int32) []byte {
 }
 
 // commitAsMember joins a group and commits its offsets. The member does not leave, so it is still stored when the broker is killed.
-func (w *writer) commitAsMember(group string) {
-	c := w.dial(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
+func (w *writer) commitAsMember(group string, opts ...kgo.Opt) {
+	c := w.dial(append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())...)
 	check(c.PollFetches(w.ctx).Err())
 	member, generation := c.GroupMetadata()
 	w.commit(c, group, member, generation)
