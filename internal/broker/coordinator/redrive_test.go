@@ -173,6 +173,21 @@ func TestRedriveKeepsOriginalIDs(t *testing.T) {
 	})
 }
 
+func TestJobThatDiesTwiceAtOneTimeIsRedrivenTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		d.create("t")
+		d.produce("t", "a")
+		for round := range 200 { // each redrive races with the deletion of the previous one's key
+			claimed := d.await(1)
+			if len(claimed) != 1 {
+				t.Fatalf("redrive %d was lost", round)
+			}
+			d.redrive(d.reject(claimed...))
+		}
+	})
+}
+
 func TestRedriveInLogWithKeyIndexKeepsIDsAndAddsOriginalOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := open(t, vfs.NewMem())

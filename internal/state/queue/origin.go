@@ -2,7 +2,7 @@ package queue
 
 import (
 	"encoding/binary"
-
+	"slices"
 	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -41,9 +41,17 @@ func (s *State) ForgetOrigin(p keyindex.Place) {
 // future are stored.
 const redrivenBefore ident.Timestamp = 1 << 44
 
-// RedrivenDue returns the due time for the key of a dead letter that returns to its queue. The time differs for each death
-// of the record, so a superseded key is never written again.
+// RedrivenDue returns the due time for the key of a dead letter that returns to its queue. died comes from TimeOfDeath.
 func RedrivenDue(died ident.Timestamp) ident.Timestamp { return 1 + died%(redrivenBefore-1) }
+
+// TimeOfDeath returns the time for the dead letter of the record at p. That is now, unless the clock has not moved since the
+// record's last death: a redrive would then write a key that is about to be deleted.
+func (s *State) TimeOfDeath(now ident.Timestamp, p keyindex.Place) ident.Timestamp {
+	for s.Due(p) == RedrivenDue(now) || slices.Contains(s.Schedule.Superseded, KeyedCopy{Place: p, Due: RedrivenDue(now)}) {
+		now++
+	}
+	return now
+}
 
 // IsRedriven reports whether a due time is a result of RedrivenDue.
 func IsRedriven(due ident.Timestamp) bool { return due > 0 && due < redrivenBefore }

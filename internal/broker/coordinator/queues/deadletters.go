@@ -42,7 +42,7 @@ func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int,
 	for i, r := range records {
 		if r != nil {
 			r.Attempt, r.Errors = q.state.Attempts(places[i]), joinErrors(r.Errors, q.state.Errors(places[i]))
-			letters[i] = quirev1.DeadLetter{Record: r, DiedUs: int64(q.b.Now()), Reason: q.state.Reason(places[i])}
+			letters[i] = quirev1.DeadLetter{Record: r, DiedUs: int64(q.state.TimeOfDeath(q.b.Now(), places[i])), Reason: q.state.Reason(places[i])}
 		}
 	}
 	q.mu.Unlock()
