@@ -157,7 +157,18 @@ func (a *app) produce(ctx context.Context, args []string, f produceFlags) error 
 	if err := a.printProduced(p.snapshot(), time.Since(begin), p.ids); err != nil {
 		return err
 	}
+	if status.CodeOf(err) == status.Timeout && isReadOnly(ctx, c) {
+		err = status.New(status.Timeout, "the cluster is read-only: `quire cluster read-only` shows why")
+	}
 	return p.reportFailures(a.stderr, err)
+}
+
+// isReadOnly reports whether the cluster is known to be read-only. A producer retries that rejection without reporting it.
+func isReadOnly(ctx context.Context, c *client.Client) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	state, err := c.Admin().ReadOnly(ctx)
+	return err == nil && state.ReadOnly
 }
 
 // lookUp fetches the topic's settings, so that a wrong name or type is reported before any input is consumed.
