@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
+	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
 )
@@ -37,7 +38,13 @@ func (a *app) doctor(dir string, repair bool) error {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return withHint(usage("%s is not a directory", dir), "pass the data directory of `quire serve --data`")
 	}
-	report, err := storage.Doctor(vfs.Default, dir, repair)
+	store, isStandby := dir, storage.IsStandby(vfs.Default, dir)
+	if isStandby && repair {
+		return withHint(usage("%s is a standby, and a repair would give up records that its source has", dir), damagedStandbyHint)
+	} else if isStandby {
+		store = archive.StagedStore(vfs.Default, dir)
+	}
+	report, err := storage.Doctor(vfs.Default, store, repair)
 	if err != nil {
 		return err
 	}
@@ -57,6 +64,9 @@ func (a *app) doctor(dir string, repair bool) error {
 		return err
 	}
 	err = status.New(status.DataCorrupt, "%s is damaged", dir)
+	if isStandby {
+		return withHint(err, damagedStandbyHint)
+	}
 	if repair {
 		return withHint(err, "follow the advice printed with each finding that was not repaired")
 	}

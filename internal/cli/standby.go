@@ -31,6 +31,8 @@ func (a *app) standbyCommand() *cobra.Command {
 	return cmd
 }
 
+const damagedStandbyHint = "check the disk, and run `quire standby follow` with an empty directory"
+
 // runOnStandby adds the flag --data to cmd, and sets it to call f with a configuration for that directory.
 func (a *app) runOnStandby(cmd *cobra.Command, f func(context.Context, standby.Config) error) {
 	dir := cmd.Flags().String("data", "", "the standby's data directory (required)")
@@ -42,6 +44,8 @@ func (a *app) runOnStandby(cmd *cobra.Command, f func(context.Context, standby.C
 		switch code := status.CodeOf(err); {
 		case err == nil || archive.IsBucketError(err):
 			return explainBucket(err)
+		case standby.IsDamage(err):
+			return withHint(err, damagedStandbyHint)
 		case code == status.DataNewer:
 			return withHint(err, "upgrade the standby before the primary")
 		case code == status.DiskFull:
@@ -119,12 +123,12 @@ func (a *app) standbyPromoteCommand() *cobra.Command {
 
 // warnPromoted prints what a promotion has left for the operator to do.
 func (a *app) warnPromoted(done *standby.Result) {
-	if done.Restored == nil {
-		fmt.Fprintln(a.stderr, "the directory was promoted before, and has not been changed")
-		return
-	}
 	for _, text := range done.Warnings {
 		fmt.Fprintln(a.stderr, "warning:", oneLine(text))
+	}
+	if done.Restored == nil {
+		fmt.Fprintln(a.stderr, "the directory was promoted before, and its data has not been changed")
+		return
 	}
 	if !done.Drill && !done.Lossless {
 		fmt.Fprintf(a.stderr, "warning: any writes after %s are lost\n", formatMoment(done.RecoveryPoint))
@@ -175,7 +179,7 @@ func (a *app) printStandby(dir string, s *standby.Status) error {
 	case s.Manifest != "":
 		lag := s.Lag(time.Now()).Round(time.Millisecond)
 		seconds := lag.Seconds()
-		out.Promotable, out.LagSeconds = true, &seconds
+		out.Promotable, out.LagSeconds = !s.Damaged, &seconds
 		line += fmt.Sprintf(" as-of=%s lag=%v final=%t", formatMoment(s.RecoveryPoint), lag, s.Final)
 		fallthrough
 	default:

@@ -114,7 +114,7 @@ func (m *Mirror) openStore() (_ *storage.Store, err error) {
 	}
 	if m.store == nil {
 		// Batches bypass the journal, so that wiping it after each deletion costs little.
-		m.store, err = storage.Open(m.to.FS, m.to.FS.PathJoin(m.to.Path, stagingDir), storage.Config{VerifyBytes: -1, DirectBytes: 1})
+		m.store, err = storage.Open(m.to.FS, StagedStore(m.to.FS, m.to.Path), storage.Config{VerifyBytes: -1, DirectBytes: 1})
 	}
 	return m.store, err
 }
@@ -161,6 +161,9 @@ func (m *Mirror) Advance(ctx context.Context, from *Repository, a *Summary, stat
 		return err
 	}
 	m.about, m.state, m.held = a, state, wanted
+	if err := m.repair(ctx, r); err != nil {
+		return err
+	}
 	// The last segment of an active range may still be open on the primary. A count of lost records would not survive a crash.
 	complete := func(g segmentRef) bool {
 		return (g.in.Sealed() || g.ID != g.in.Segments[len(g.in.Segments)-1].ID) && a.stored(g.SealedSegment).lost == 0

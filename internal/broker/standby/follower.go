@@ -31,6 +31,9 @@ const (
 	// progressInterval is how often a long copy reports its progress, and logInterval how often an unchanged state is logged.
 	progressInterval = 5 * time.Second
 	logInterval      = time.Minute
+	// scrubInterval is the pause between two verifications of the copy, and scrubRate their limit in bytes per second.
+	scrubInterval = 24 * time.Hour
+	scrubRate     = 64 << 20
 	// spareFile reserves the space in which a promotion stores its state if the disk is full.
 	spareFile  = "spare"
 	spareBytes = 256 << 10
@@ -73,6 +76,9 @@ type Follower struct {
 	reported time.Time
 	// onProgress, if not nil, is called whenever data arrives.
 	onProgress func()
+
+	// foundDamage is set by a scrub, and cleared by the next round.
+	foundDamage atomic.Bool
 
 	downloaded, pending, failures atomic.Uint64
 	close                         func() error
@@ -196,8 +202,29 @@ func (f *Follower) progress(done, all uint64) {
 // Status returns the state as of the last round or report of progress.
 func (f *Follower) Status() Status { return *f.published.Load() }
 
-// Run starts a round in every interval. It returns nil when ctx ends, or the first error that is not transient.
+// Run starts a round in every interval, and verifies the copy in the background. It returns nil when ctx ends, or the first error
+// that is not transient.
 func (f *Follower) Run(ctx context.Context, interval time.Duration) error {
+	var scrubbing sync.WaitGroup
+	defer scrubbing.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if scrub, err := f.mirror.Scrubber(); err == nil { // otherwise the first round fails
+		scrubbing.Go(func() {
+			for ; ctx.Err() == nil; tasks.Pause(ctx, scrubInterval) {
+				_ = scrub(ctx, scrubRate, f.noteDamage)
+			}
+		})
+	}
+	return f.runRounds(ctx, interval)
+}
+
+func (f *Follower) noteDamage(err error) {
+	f.cfg.Log.Error("the copy has a damaged segment, which will be downloaded again", "err", err)
+	f.foundDamage.Store(true)
+}
+
+func (f *Follower) runRounds(ctx context.Context, interval time.Duration) error {
 	var logged time.Time
 	for failing := false; ; {
 		began := time.Now()
@@ -224,8 +251,14 @@ func IsTransient(err error) bool {
 	return archive.IsBucketError(err) || status.CodeOf(err) == status.Unavailable
 }
 
+// IsDamage reports whether err is damage to the standby's directory that a download does not repair.
+func IsDamage(err error) bool { return errors.As(err, new(*storage.CorruptError)) }
+
 // Round brings the directory to the source's newest manifest. If that one is unusable, it gets as close as it can, and returns why.
 func (f *Follower) Round(ctx context.Context) error {
+	if f.foundDamage.Swap(false) {
+		f.current = ""
+	}
 	from, err := f.list(ctx)
 	if err == nil {
 		err = f.catchUp(ctx, from)
@@ -236,6 +269,7 @@ func (f *Follower) Round(ctx context.Context) error {
 	if f.current != "" {
 		f.rememberSource()
 	}
+	f.state.Damaged = IsDamage(err) || f.state.Damaged && err != nil
 	if f.state.Error = ""; err != nil && ctx.Err() == nil {
 		f.failures.Add(1)
 		f.state.Error = err.Error()

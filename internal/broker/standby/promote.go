@@ -81,8 +81,12 @@ func (p *promotion) run(ctx context.Context) (*archive.Restored, error) {
 	case s.Phase != Following && s.Drill != p.Drill:
 		return nil, status.New(status.InvalidArgument, "the promotion of %s began with --drill=%t, which cannot be changed", p.cfg.Dir, s.Drill)
 	case s.Phase == Promoted:
-		return nil, nil
-	case s.Phase != Promoting:
+		return nil, p.checkMarker(ctx)
+	case s.Phase == Promoting:
+		if err := p.checkMarker(ctx); err != nil {
+			return nil, err
+		}
+	default:
 		if err := p.decide(ctx); err != nil {
 			return nil, err
 		}
@@ -208,9 +212,7 @@ func (p *promotion) claim(ctx context.Context, before error) (risk, err error) {
 	if err := p.enter(Claiming); err != nil {
 		return nil, err
 	}
-	err = p.withMarker(ctx, func(ctx context.Context, owner, by ident.Incarnation) error {
-		return archive.WritePromotion(ctx, p.cfg.Source.Bucket, owner, archive.Promotion{By: by, Manifest: s.Manifest, At: p.cfg.Clock()})
-	})
+	err = p.withMarker(ctx, p.writeMarker)
 	switch s.Fenced = err == nil; {
 	case status.CodeOf(err) == status.ConditionFailed:
 		return nil, err
@@ -221,6 +223,39 @@ func (p *promotion) claim(ctx context.Context, before error) (risk, err error) {
 		return before, nil
 	}
 	return p.lastRound(ctx), nil
+}
+
+func (p *promotion) writeMarker(ctx context.Context, owner, by ident.Incarnation) error {
+	return archive.WritePromotion(ctx, p.cfg.Source.Bucket, owner, archive.Promotion{By: by, Manifest: p.state.Manifest, At: p.cfg.Clock()})
+}
+
+// checkMarker precedes the repetition of a decided promotion. It fails if the primary has since been forced to continue. With
+// AcceptLoss, it writes the marker if the first attempt could not.
+func (p *promotion) checkMarker(ctx context.Context) error {
+	s := &p.state
+	if s.Claim == "" || s.Drill || !s.Fenced && !p.AcceptLoss {
+		return nil
+	}
+	err := p.withMarker(ctx, func(ctx context.Context, owner, by ident.Incarnation) error {
+		if !s.Fenced {
+			return p.writeMarker(ctx, owner, by)
+		}
+		marker, _, err := archive.ReadPromotion(ctx, p.cfg.Source.Bucket, owner)
+		if err != nil || marker.By == by {
+			return err
+		}
+		return status.New(status.ConditionFailed, "the marker of an earlier promotion of %s has been removed, so the directory lacks any "+
+			"writes of the primary after %s: to switch over again, follow into an empty directory", p.cfg.Dir, s.RecoveryPoint.UTC().Format(time.RFC3339))
+	})
+	switch {
+	case status.CodeOf(err) == status.ConditionFailed:
+		return err
+	case err != nil:
+		p.warn("cannot reach the promotion's marker", err)
+		return nil
+	}
+	s.Fenced = true
+	return p.enter(s.Phase)
 }
 
 // withdraw removes the marker of a refused promotion, if there may be one.
