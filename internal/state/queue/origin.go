@@ -3,6 +3,7 @@ package queue
 import (
 	"encoding/binary"
 	"slices"
+
 	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/base/ident"
