@@ -49,7 +49,10 @@ func (a *app) doctor(dir string, repair bool) error {
 		return err
 	}
 	left, lost := 0, uint64(0)
-	for _, f := range report.Findings {
+	for i, f := range report.Findings {
+		if isStandby && f.Damage {
+			report.Findings[i].Remedy = "copy it from the source again"
+		}
 		lost += f.Lost
 		if f.Damage && !f.Repaired {
 			left++

@@ -31,7 +31,7 @@ func (a *app) standbyCommand() *cobra.Command {
 	return cmd
 }
 
-const damagedStandbyHint = "check the disk, and run `quire standby follow` with an empty directory"
+const damagedStandbyHint = "a running follower downloads damaged records again; if it cannot start, check the disk and follow into an empty directory"
 
 // runOnStandby adds the flag --data to cmd, and sets it to call f with a configuration for that directory.
 func (a *app) runOnStandby(cmd *cobra.Command, f func(context.Context, standby.Config) error) {
@@ -187,6 +187,9 @@ func (a *app) printStandby(dir string, s *standby.Status) error {
 	}
 	if a.json {
 		return a.printJSON(out)
+	}
+	if s.Damaged {
+		line += "\nthe copy is damaged"
 	}
 	if s.Error != "" {
 		line += "\nthe last round failed: " + oneLine(s.Error)

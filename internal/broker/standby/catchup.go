@@ -80,7 +80,7 @@ func (f *Follower) copyManifest(ctx context.Context, from *listing, name string)
 	if f.current == "" && (a.Coverage() != archive.FullAccess && a.Access != nil || a.Access.KeyID() != "" && f.cfg.Key == nil) {
 		f.cfg.Log.Warn("a promotion will lose the tokens and the certificate authority, unless the primary has a backup key and the standby is given it with --key-file")
 	}
-	f.current = name
+	f.current, f.state.Damaged = name, false
 	f.pending.Store(0)
 	return nil
 }

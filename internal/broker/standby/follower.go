@@ -117,8 +117,19 @@ func open(ctx context.Context, cfg Config) (_ *Follower, err error) {
 	}
 	if f.state.Phase == Following || f.state.Phase == Claiming {
 		f.noteManifest()
+		f.locateDamage(ctx)
 	}
 	return f, nil
+}
+
+// locateDamage repeats the scrub of an earlier process that could not repair what it found, so that the next round can.
+func (f *Follower) locateDamage(ctx context.Context) {
+	if !f.state.Damaged {
+		return
+	}
+	if scrub, err := f.mirror.Scrubber(); err == nil {
+		_ = scrub(ctx, 0, f.noteDamage)
+	}
 }
 
 func (f *Follower) prepare() error {
@@ -257,7 +268,7 @@ func IsDamage(err error) bool { return errors.As(err, new(*storage.CorruptError)
 // Round brings the directory to the source's newest manifest. If that one is unusable, it gets as close as it can, and returns why.
 func (f *Follower) Round(ctx context.Context) error {
 	if f.foundDamage.Swap(false) {
-		f.current = ""
+		f.current, f.state.Damaged = "", true
 	}
 	from, err := f.list(ctx)
 	if err == nil {
@@ -269,7 +280,7 @@ func (f *Follower) Round(ctx context.Context) error {
 	if f.current != "" {
 		f.rememberSource()
 	}
-	f.state.Damaged = IsDamage(err) || f.state.Damaged && err != nil
+	f.state.Damaged = f.state.Damaged || IsDamage(err)
 	if f.state.Error = ""; err != nil && ctx.Err() == nil {
 		f.failures.Add(1)
 		f.state.Error = err.Error()

@@ -139,6 +139,9 @@ func (p *promotion) warnOfLoss(risk error) {
 	if risk != nil && !errors.Is(risk, errNotFinal) {
 		p.warn("the source may have newer data", risk)
 	}
+	if p.state.Damaged {
+		p.warnings = append(p.warnings, "the copy has damage that could not be repaired from the source: run `quire doctor` before `quire serve`")
+	}
 	switch _, stored := p.mirror.Stored(); {
 	case p.Drill:
 	case risk == nil && p.state.Owner == "":

@@ -56,7 +56,7 @@ type Status struct {
 	// PendingBytes is the data that remains to be copied, and Error is why the last round failed.
 	PendingBytes uint64 `json:"pending_bytes,omitempty"`
 	Error        string `json:"error,omitempty"`
-	// Damaged is set if that error is damage to the directory itself.
+	// Damaged is set while the directory has known damage.
 	Damaged bool `json:"damaged,omitempty"`
 
 	// Claim is the ID in the promotion's marker, and Fenced is set if the marker was written.

@@ -44,6 +44,22 @@ func TestStandbyDownloadsDamagedSegmentsAgain(t *testing.T) {
 	})
 }
 
+func TestStandbyRemembersDamageUntilItIsRepaired(t *testing.T) {
+	withSites(t, func(t *testing.T, _ *cluster, bucket *faultbucket.Bucket, s *site) {
+		must(t, s.disk.FlipBit(s.segmentFiles()[0], 10_000, 1))
+		s.Source.Bucket = nil
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		f := s.follow()
+		must(t, f.Run(ctx, time.Second))
+		must(t, f.Close())
+		expect(t, "damaged without the source", ok(s.crashed().promote(forced)).Damaged, "true")
+		s.Source.Bucket = bucket
+		expect(t, "damaged", ok(s.promote(forced)).Damaged, "false")
+		s.wantRecords(5)
+	})
+}
+
 func TestStandbyReportsMissingSegment(t *testing.T) {
 	withSites(t, func(t *testing.T, _ *cluster, _ *faultbucket.Bucket, s *site) {
 		must(t, s.disk.RemoveFile(s.segmentFiles()[0]))
