@@ -49,7 +49,7 @@ func (c *kafkaTxnCollector) Collect(ch chan<- prometheus.Metric) {
 	if led := c.reporter.cfg.Topics.LedTxns(); len(led) > 0 {
 		held, spans := int64(0), 0
 		for _, p := range led {
-			held, spans = held+p.End-p.Stable, max(spans, p.Spans)
+			held, spans = held+p.End-p.Stable, max(spans, p.CountedSpans)
 		}
 		ch <- prometheus.MustNewConstMetric(c.held, prometheus.GaugeValue, float64(held))
 		ch <- prometheus.MustNewConstMetric(c.aborts, prometheus.GaugeValue, float64(spans)/kafkatxn.MaxSpans)

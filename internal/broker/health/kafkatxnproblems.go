@@ -67,7 +67,7 @@ func (s *ClusterStatus) kafkaTxnProblems() (all []*problem) {
 // addAbortLimit adds the partitions in which new Kafka transactions must wait to this node's usage.
 func addAbortLimit(u *quirev1.NodeUsage, led []topics.PartitionTxns) {
 	for _, p := range led {
-		if p.Spans < kafkatxn.MaxSpans {
+		if p.CountedSpans < kafkatxn.MaxSpans {
 			continue
 		}
 		if u.AbortLimitPartitions++; u.AbortLimitPartitions == 1 {
@@ -87,7 +87,8 @@ func (s *ClusterStatus) abortLimitProblems() (all []*problem) {
 		}
 		all = append(all, &problem{
 			Kind: "kafka_abort_limit", Critical: true, Node: u.Node, Topic: u.AbortLimitTopic, Summary: summary,
-			Cause: fmt.Sprintf("it has reached its limit of %d aborted transactions whose records have not been removed yet", kafkatxn.MaxSpans),
+			Cause: fmt.Sprintf("it has reached its limit of %d aborted transactions whose records have not been removed yet, "+
+				"or of %d with those removed in the last two minutes", kafkatxn.MaxSpans, 2*kafkatxn.MaxSpans),
 			Remedy: "fix the producer that keeps aborting; the records are removed automatically, but that needs free disk space, and waits " +
 				"for any older transaction that `quire kafka-txn list` shows",
 		})

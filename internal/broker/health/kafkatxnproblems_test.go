@@ -26,7 +26,9 @@ func TestManyLongKafkaTransactionsHideNoStuckOne(t *testing.T) {
 
 func TestPartitionAtLimitOfAbortsIsCritical(t *testing.T) {
 	u, name := &quirev1.NodeUsage{Node: "n2"}, catalog.Name{Tenant: "acme", Namespace: "default", Topic: "orders"}
-	addAbortLimit(u, []topics.PartitionTxns{{Name: name, Spans: kafkatxn.MaxSpans - 1}, {Name: name, Partition: 3, Spans: kafkatxn.MaxSpans}})
+	addAbortLimit(u, []topics.PartitionTxns{
+		{Name: name, Spans: kafkatxn.MaxSpans, CountedSpans: kafkatxn.MaxSpans - 1}, {Name: name, Partition: 3, CountedSpans: kafkatxn.MaxSpans},
+	})
 	got := (&ClusterStatus{Usage: []*quirev1.NodeUsage{{Node: "n1"}, u}}).Problems()
 	if len(got) != 1 || !got[0].Critical || got[0].Summary != "partition acme/default/orders:3 accepts no new Kafka transactions" {
 		t.Errorf("got %v", got)

@@ -21,6 +21,8 @@ type PartitionTxns struct {
 	// End is the high watermark, and Stable the stable offset. Spans counts the aborted transactions that the leader remembers.
 	End, Stable int64
 	Spans       int
+	// CountedSpans is kafkatxn.Partition.CountedSpans. Only a local leader reports it.
+	CountedSpans int
 	// Producers has the order of kafkatxn.Partition.IDs.
 	Producers []kafkatxn.ProducerStatus
 }
@@ -110,7 +112,9 @@ func (x *rangeView) describe(ended bool) (PartitionTxns, bool) {
 	if state == nil || k == nil {
 		return PartitionTxns{}, false
 	}
-	return PartitionTxns{End: k.End, Stable: k.Stable, Spans: state.Txns.Spans().Len(), Producers: state.TxnProducers(ended)}, true
+	return PartitionTxns{
+		End: k.End, Stable: k.Stable, Spans: state.Txns.Spans().Len(), CountedSpans: state.Txns.CountedSpans(), Producers: state.TxnProducers(ended),
+	}, true
 }
 
 // describeCurrent is like describe, but confirms the leadership first. It waits briefly before it returns false.

@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -55,11 +54,12 @@ type txnState struct {
 	// removals is kafkatxn.View.Removals, if hasView is set.
 	removals uint64
 	hasView  bool
-	// checked is the catalog entry with which the spans of the given digest were last compared. If it lacks the records of some, forgetAt is
-	// the time to drop those, and otherwise zero.
-	checked  *catalog.Topic
-	digest   uint64
-	forgetAt quorum.Instant
+	// checked is the catalog entry with which the spans of the given digest were last compared.
+	checked *catalog.Topic
+	digest  uint64
+	// removedBy, if not nil, is a catalog entry that lacks the records of some spans, and forgetAt is the time to drop those.
+	removedBy *catalog.Topic
+	forgetAt  quorum.Instant
 }
 
 // Txns is the part of a Leader that reports on Kafka's transactions. It shares the Leader's lock.
@@ -94,29 +94,27 @@ func (x Txns) View() (v kafkatxn.View, at Position, ok bool) {
 }
 
 // ForgetSpans drops the spans whose records were trimmed or replaced SpanGrace ago, and reports whether it needs to be called again even
-// if nothing changes.
+// if nothing changes. Until then, it exempts them from the limit at which begins wait.
 func (x Txns) ForgetSpans() (again bool) {
 	r, s := x.r, &x.r.txns
 	if !r.Serves() || r.producers.Txns.Spans().Len() == 0 {
-		s.checked, s.forgetAt = nil, 0
+		s.checked, s.removedBy = nil, nil
 		return false
 	}
 	now := r.cfg.Env.Elapsed()
-	if s.forgetAt != 0 {
-		if now < s.forgetAt {
-			return true
-		}
-		gone, removals := RemovedSpans(s.checked, r.cfg.Range)
+	if s.removedBy != nil && now >= s.forgetAt {
+		gone, removals := RemovedSpans(s.removedBy, r.cfg.Range)
 		r.producers.ForgetSpans(gone)
-		s.removals, s.forgetAt = max(s.removals, removals), 0
+		s.removals, s.checked, s.removedBy = max(s.removals, removals), nil, nil
 	}
 	if topic, spans := r.cfg.Env.Topic(), r.producers.Txns.Spans(); topic != s.checked || spans.Digest() != s.digest {
 		s.checked, s.digest = topic, spans.Digest()
-		if gone, _ := RemovedSpans(topic, r.cfg.Range); slices.ContainsFunc(spans.All(), gone) {
+		if gone, _ := RemovedSpans(topic, r.cfg.Range); r.producers.Txns.NoteRemovedSpans(gone) && s.removedBy == nil {
+			s.removedBy = topic
 			s.forgetAt = now.Add(SpanGrace)
 		}
 	}
-	return s.forgetAt != 0
+	return s.removedBy != nil
 }
 
 // RemovedSpans returns a function that reports whether the partition of a range no longer has the records of a span, and the

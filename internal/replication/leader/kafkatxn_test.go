@@ -138,6 +138,42 @@ func TestProducerOutlivesItsLifetimeOnlyInTransaction(t *testing.T) {
 	}
 }
 
+func (r *ruleRange) replaceSegment(i int) {
+	topic, cr := *r.env.topic, *r.env.topic.Ranges[0]
+	cr.Segments, topic.Ranges = slices.Clone(cr.Segments), []*catalog.Range{&cr}
+	cr.Segments[i].Replacement, cr.Replacements, r.env.topic = &catalog.Replacement{}, cr.Replacements+1, &topic
+}
+
+func TestBeginsResumeOnceAbortedRecordsAreRemoved(t *testing.T) {
+	for aborts, outcome := range map[int]string{kafkatxn.MaxSpans + 12: "appended", 2 * kafkatxn.MaxSpans: "overloaded"} {
+		r, spans := newTxnRange(t), make([]kafkatxn.Span, aborts)
+		for n, users := range []int{1, aborts - 1} {
+			r.expect("appended", stepOf(n, 0, 1, kafkatxn.Begin))
+			r.openSegment()
+			r.entry.Segments[n].UserBefore, r.entry.Segments[n].Users = uint64(n), uint64(users)
+		}
+		r.entry.Open.UserBefore = uint64(aborts)
+		for i := range spans {
+			spans[i].First, spans[i].End = int64(i), int64(i+1)
+		}
+		var err error
+		r.producers.Txns, err = kafkatxn.DecodePartition(kafkatxn.NewSpans(spans).Append([]byte{1, 0}))
+		r.topic.must(err)
+		// The second segment is replaced during the grace of the first.
+		for segment, want := range []string{"overloaded", outcome} {
+			r.replaceSegment(segment)
+			r.Txns().ForgetSpans()
+			r.expect(want, stepOf(2, 0, 1, kafkatxn.Begin))
+		}
+		r.pass(SpanGrace)
+		r.Txns().ForgetSpans()
+		r.expect("appended", stepOf(3, 0, 1, kafkatxn.Begin))
+		if got := r.view().Spans.Len(); got != aborts-1 {
+			t.Errorf("the view has %d of %d spans, want all of the second segment", got, aborts)
+		}
+	}
+}
+
 func TestSpanOutlivesItsRecordsByGrace(t *testing.T) {
 	r := newTxnRange(t)
 	for n := range 2 {
@@ -152,17 +188,12 @@ func TestSpanOutlivesItsRecordsByGrace(t *testing.T) {
 			t.Fatalf("got %t and %+v, want %t, %d spans and %d removals", again, v, busy, spans, removals)
 		}
 	}
-	replace := func(segment int) {
-		topic, cr := *r.env.topic, *r.env.topic.Ranges[0]
-		cr.Segments, topic.Ranges = slices.Clone(cr.Segments), []*catalog.Range{&cr}
-		cr.Segments[segment].Replacement, cr.Replacements, r.env.topic = &catalog.Replacement{}, cr.Replacements+1, &topic
-	}
 	r.view()
 	expectAfter(time.Hour, false, 2, 0)
-	replace(0)
+	r.replaceSegment(0)
 	expectAfter(0, true, 2, 0)
 	expectAfter(SpanGrace-time.Second, true, 2, 0)
-	replace(1)
+	r.replaceSegment(1)
 	expectAfter(time.Second, true, 1, 2)
 	expectAfter(SpanGrace, false, 0, 4)
 }

@@ -14,7 +14,7 @@ import (
 
 // The limits of a Partition.
 const (
-	// MaxSpans is the number of aborted spans from which begins must wait. The transactions that are open by then may add theirs.
+	// MaxSpans is the value of CountedSpans from which begins must wait. The transactions that are open by then may add theirs.
 	MaxSpans = 10_000
 	// MaxOpen limits the open transactions.
 	MaxOpen = 10_000
@@ -53,8 +53,9 @@ type Partition struct {
 	nextExpiry ident.Timestamp
 	// firsts holds, in ascending order, the first offset of each transaction that has no committed marker.
 	firsts []int64
-	// spans has the transactions whose abort is committed.
-	spans Spans
+	// spans has the transactions whose abort is committed. removed is the number of those whose records are known to be gone.
+	spans   Spans
+	removed int
 	// uncommitted lists the changes that Discard may undo, in log order.
 	uncommitted []partitionChange
 }
@@ -83,6 +84,10 @@ func (x *Partition) Open() int { return x.open }
 
 // Spans returns the transactions whose abort is committed.
 func (x *Partition) Spans() Spans { return x.spans }
+
+// CountedSpans returns the number of spans that count towards MaxSpans. Those that only wait to be forgotten are exempt, but no more
+// than MaxSpans of them, so that a high rate of aborts cannot exhaust the memory.
+func (x *Partition) CountedSpans() int { return x.spans.Len() - min(x.removed, MaxSpans) }
 
 // Bytes returns the approximate size in memory.
 func (x *Partition) Bytes() int64 {
@@ -227,8 +232,19 @@ func (x *Partition) Heir() Partition {
 	return heir
 }
 
-// ForgetSpans drops the spans whose records are gone.
-func (x *Partition) ForgetSpans(gone func(Span) bool) { x.spans = x.spans.Without(gone) }
+// NoteRemovedSpans updates CountedSpans for the spans whose records are gone, and reports whether there are any.
+func (x *Partition) NoteRemovedSpans(gone func(Span) bool) bool {
+	x.removed = 0
+	for _, s := range x.spans.All() {
+		if gone(s) {
+			x.removed++
+		}
+	}
+	return x.removed > 0
+}
+
+// ForgetSpans drops the spans whose records are gone. All others count until the next NoteRemovedSpans.
+func (x *Partition) ForgetSpans(gone func(Span) bool) { x.spans, x.removed = x.spans.Without(gone), 0 }
 
 // Expire forgets the producers whose transaction had ended by a time. To save scans, it may keep them for a minute longer.
 func (x *Partition) Expire(by ident.Timestamp) {

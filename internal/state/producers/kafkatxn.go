@@ -25,8 +25,8 @@ func (s *State) EvaluateStep(step *kafkatxn.PartitionStep) Evaluation {
 	case !s.Txns.Changes(step):
 		return Evaluation{Decision: Duplicate}
 	case step.Step != kafkatxn.Begin:
-	case s.Txns.Spans().Len() >= kafkatxn.MaxSpans:
-		return reject(status.Overloaded, "the partition must first remove the records of %d aborted transactions: retry later", s.Txns.Spans().Len())
+	case s.Txns.CountedSpans() >= kafkatxn.MaxSpans:
+		return reject(status.Overloaded, "the partition must first remove the records of %d aborted transactions: retry later", s.Txns.CountedSpans())
 	case open >= kafkatxn.MaxOpen:
 		return reject(status.LimitReached, "the partition has reached the limit of %d open transactions: use fewer producers", kafkatxn.MaxOpen)
 	case open >= MinProducers && s.isCrowded() && !s.charge.account.MayAddFixed():
