@@ -84,7 +84,8 @@ func (g KafkaGroup) hasMembersError() error {
 	return status.New(status.ConditionFailed, "Kafka group %q has members, which would overwrite new offsets: stop its consumers first", g.name)
 }
 
-// planReset resolves the new offset of each partition, and counts the records between it and the committed one.
+// planReset resolves the new offset of each partition, and counts the records between it and the committed one. Only an explicit
+// offset can lie beyond the stable offset, because the group would never get the records of a transaction that commits later.
 func (g KafkaGroup) planReset(
 	ctx context.Context, topic string, partitions []int32, m *quirev1.ResetKafkaGroupRequest,
 ) (*quirev1.ResetKafkaGroupResponse, error) {
@@ -96,8 +97,9 @@ func (g KafkaGroup) planReset(
 	var queries []KafkaOffsetQuery
 	for _, p := range partitions {
 		committed[0].Partitions = append(committed[0].Partitions, KafkaCommittedOffset{Partition: p})
+		queries = append(queries, KafkaOffsetQuery{Topic: topic, Partition: p, Time: KafkaLatest})
 		for _, t := range []int64{KafkaEarliest, KafkaLatest, at} {
-			queries = append(queries, KafkaOffsetQuery{Topic: topic, Partition: p, Time: t})
+			queries = append(queries, KafkaOffsetQuery{Topic: topic, Partition: p, Time: t, Committed: true})
 		}
 	}
 	if err := g.Offsets(ctx, committed); err != nil {
@@ -106,8 +108,8 @@ func (g KafkaGroup) planReset(
 	found := g.s.Kafka().ListOffsets(ctx, queries)
 	res := &quirev1.ResetKafkaGroupResponse{Effect: &quirev1.ResetEffect{}}
 	for i, previous := range committed[0].Partitions {
-		start, end, match := found[3*i], found[3*i+1], found[3*i+2]
-		if err := cmp.Or(previous.Err, start.Err, end.Err, match.Err); err != nil {
+		end, start, stable, match := found[4*i], found[4*i+1], found[4*i+2], found[4*i+3]
+		if err := cmp.Or(previous.Err, start.Err, end.Err, stable.Err, match.Err); err != nil {
 			return nil, err
 		}
 		change := &quirev1.KafkaOffsetChange{Partition: previous.Partition, Offset: match.Offset}
@@ -116,8 +118,8 @@ func (g KafkaGroup) planReset(
 			return nil, invalid("the offset in partition %d must be between %d and %d, got %d", previous.Partition, start.Offset, end.Offset, *m.Offset)
 		case m.Offset != nil:
 			change.Offset = *m.Offset
-		case match.Offset < 0: // no record is that recent
-			change.Offset = end.Offset
+		case match.Offset < 0: // no stable record is that recent
+			change.Offset = stable.Offset
 		}
 		if previous.Offset >= 0 {
 			change.Previous = &previous.Offset

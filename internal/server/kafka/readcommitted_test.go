@@ -82,6 +82,32 @@ func TestIsolationLevelsOfFetchAndListOffsets(t *testing.T) {
 	})
 }
 
+func TestKafkaGroupResetStopsAtOpenTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.partitioned("t", 1)
+		b.openTxn("a")(kgo.TryCommit)
+		defer b.openTxn("b")(kgo.TryCommit)
+		time.Sleep(time.Second)
+		group, later := b.nativeClient().KafkaGroup("t", "g"), time.Now()
+		b.openTxn("c")(kgo.TryCommit)
+		for name, c := range map[string]struct {
+			reset client.KafkaReset
+			want  int64
+		}{
+			"the end":                {client.KafkaReset{To: client.FromEnd()}, 1},
+			"a stable record's time": {client.KafkaReset{To: client.FromTime(later.Add(-time.Hour))}, 0},
+			"a held record's time":   {client.KafkaReset{To: client.FromTime(later)}, 1},
+			"the future":             {client.KafkaReset{To: client.FromTime(later.Add(time.Hour))}, 1},
+			"the high watermark":     {client.KafkaReset{Offset: new(int64(3))}, 3},
+		} {
+			if got, err := group.Reset(t.Context(), c.reset); err != nil || got.Partitions[0].Offset != c.want {
+				t.Errorf("a reset to %s returned %+v, %v; want offset %d", name, got, err, c.want)
+			}
+		}
+	})
+}
+
 func TestTransactionsFeedNativeReadersOnEveryNode(t *testing.T) {
 	for _, replicas := range []string{"1", "3"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -215,7 +241,11 @@ func TestManyAbortsArePurgedAtOnce(t *testing.T) {
 			check(t, c.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, i)}).FirstErr())
 			check(t, c.EndTransaction(ctx, i == 500))
 		}
-		time.Sleep(2 * time.Minute)
+		time.Sleep(30 * time.Second)
+		if led := b.node.Topics.LedTxns(); len(led) != 1 || led[0].Spans != aborts || led[0].CountedSpans >= 10 {
+			t.Errorf("got %+v, want the spans remembered, but exempt from the limit", led)
+		}
+		time.Sleep(90 * time.Second)
 		if led := b.node.Topics.LedTxns(); len(led) > 0 && led[0].Spans >= 10 {
 			t.Errorf("the partition remembers %+v", led)
 		}
