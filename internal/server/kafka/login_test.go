@@ -128,6 +128,17 @@ func TestSCRAMFailuresAreAlikeAndThrottled(t *testing.T) {
 	})
 }
 
+func TestFailedLoginHasHintAndOneCode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startSecured(t)
+		for hint, m := range map[string]sasl.Mechanism{"with SCRAM": scram256("shop", "wrong"), "with SASL": plain.Auth{User: "shop", Pass: "wrong"}.AsMechanism()} {
+			if got := *b.dial().logIn(m, kerr.SaslAuthenticationFailed).ErrorMessage; !strings.Contains(got, hint) || strings.Count(got, "(login_needed)") != 1 {
+				t.Errorf("%s failed with %q", m.Name(), got)
+			}
+		}
+	})
+}
+
 func TestEarlierTokenGainsSCRAMAtNextLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, token := startSecured(t), acl.NewToken([32]byte{1})

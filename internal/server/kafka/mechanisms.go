@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/quirelog/quire/internal/network/scram"
@@ -38,8 +39,10 @@ func (l *login) firstStep(mechanism string) saslStep {
 
 // withHint adds advice to an error about invalid credentials.
 func withHint(err error, hint string) error {
-	if status.CodeOf(err) == status.LoginNeeded {
-		return status.New(status.LoginNeeded, "%w; %s", err, hint)
+	if e, ok := errors.AsType[*status.Error](err); ok && e.Code == status.LoginNeeded {
+		hinted := *e
+		hinted.Message += "; " + hint
+		return &hinted
 	}
 	return err
 }
