@@ -81,7 +81,9 @@ type Contents struct {
 	LiveKeys bool
 	// Compacted is set if the topic is a cache or counter.
 	Compacted bool
-	HotKeys   []HotKey
+	// Partitioned is set if Kafka producers can write to the topic.
+	Partitioned bool
+	HotKeys     []HotKey
 	// ReleasedBytes is the size of the segments that are only in the bucket.
 	ReleasedBytes uint64
 	// Bytes is the topic's size, and HoldBytes its retention-hold-bytes.

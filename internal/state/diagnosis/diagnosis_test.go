@@ -227,3 +227,13 @@ func TestKafkaLagNamesPartitionsWithoutOffset(t *testing.T) {
 		}
 	}
 }
+
+func TestMissedRecordsOfPartitionsMayBeAborted(t *testing.T) {
+	for partitions, want := range map[string]bool{"": false, "0": false, "3": true} {
+		topic := &quirev1.Topic{Type: "log", Settings: &quirev1.TopicSettings{Values: map[string]string{"partitions": partitions}}}
+		f := missedFinding(t.Context(), facts{contents: ContentsOf(&quirev1.DescribeTopicResponse{Topic: topic})}, readerName{}, 5, "")
+		if strings.Contains(f.What, "aborted") != want || strings.Contains(f.Do, "produce them again") == want {
+			t.Errorf("with partitions=%s: got %+v", partitions, f)
+		}
+	}
+}

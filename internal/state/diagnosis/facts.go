@@ -28,9 +28,10 @@ func HealthOf(m *quirev1.ClusterStatusResponse, topic string) (h Health) {
 
 // ContentsOf summarizes the description of a topic.
 func ContentsOf(m *quirev1.DescribeTopicResponse) Contents {
+	partitions, _ := strconv.Atoi(m.GetTopic().GetSettings().GetValues()["partitions"]) // 0 for an elastic topic
 	c := Contents{
 		LiveKeys: m.GetKeyUsage().GetLiveBytes() > 0, Compacted: m.GetTopic().GetType() != "log",
-		HoldBytes: settingBytes(m.GetTopic().GetSettings().GetValues()["retention-hold-bytes"]),
+		HoldBytes: settingBytes(m.GetTopic().GetSettings().GetValues()["retention-hold-bytes"]), Partitioned: partitions > 0,
 	}
 	for _, r := range m.GetRanges() {
 		c.Records += r.Records

@@ -62,10 +62,14 @@ func missedFinding(ctx context.Context, src Source, reader readerName, missed ui
 				"; either takes more disk space; " + ending,
 		}
 	}
+	what := fmt.Sprintf("retention or a trim has deleted %s that the %s had not finished", plural(missed, "record"), reader.kind)
+	lost := "them"
+	if contents.Partitioned { // the count is a difference of offsets, and nothing records which of the deleted ones were aborted
+		what, lost = what+", including any that Kafka transactions aborted", "those that were not aborted"
+	}
 	return &Finding{
-		Cause: RecordsMissed, Severity: Critical,
-		What: fmt.Sprintf("retention or a trim has deleted %s that the %s had not finished", plural(missed, "record"), reader.kind),
-		Do: "produce them again from their source or a backup, and make retention wait for unfinished records with " +
+		Cause: RecordsMissed, Severity: Critical, What: what,
+		Do: "produce " + lost + " again from their source or a backup, and make retention wait for unfinished records with " +
 			raiseHold + ", which takes more disk space; " + ending,
 	}
 }
