@@ -11,11 +11,13 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -177,5 +179,38 @@ func TestFullDiskIsFreedByRetentionOfCache(t *testing.T) {
 		if c.has(0) {
 			t.Error("the oldest key exists")
 		}
+	})
+}
+
+// Erasures, compaction and retention wait for that snapshot.
+func TestIdleRangeWritesSnapshotThatFullDiskRejected(t *testing.T) {
+	withFullCache(t, 0, 1, func(t *testing.T, c *fullCache) {
+		c.disk.SetCapacity(0)
+		c.expectWritesAfter(10 * time.Second)
+		create(t, c.Broker, "t", nil)
+		for i := range 50 { // the snapshot of these message IDs exceeds the disk's reserve
+			b := batch.NewBuilder(batch.Options{})
+			for j := range 1000 {
+				if err := b.Add(&batch.Record{Headers: []record.Header{record.MessageID(fmt.Sprint(i, "-", j))}}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			expectProduce(t, c.Broker, "t", b.Finish(), "appended")
+		}
+		c.takeFreeSpace()
+		<-time.After(5 * time.Second)
+		topic := topicT(t, c.Broker)
+		if _, err := topic.SealSegments(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		survives := func() bool {
+			info := topic.Info()
+			return topic.ProducerStateSurvives(info, info.Ranges[0], info.Ranges[0].Open.Base)
+		}
+		if <-time.After(5 * time.Second); survives() {
+			t.Fatal("the full disk has accepted the snapshot")
+		}
+		c.disk.SetCapacity(0)
+		eventually(t, "the snapshot", survives)
 	})
 }

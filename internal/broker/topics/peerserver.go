@@ -149,10 +149,11 @@ func (r *Range) SubmitFromPeer(a leader.Append) error {
 }
 
 // hasSnapshot reports whether the open segment of a locally led range contains a snapshot of the producer
-// state.
+// state. If it has none, it starts to write one.
 func (r *Range) hasSnapshot() bool {
 	part := r.lock()
 	defer part.FlushAndUnlock()
+	r.leader.EnsureSnapshot()
 	return r.leader.HasSnapshot()
 }
 

@@ -77,11 +77,7 @@ func (r *Leader) resume() {
 	}
 	r.open = true
 	r.submitQueued()
-	if r.open && !r.snapshot.written {
-		// Write a snapshot of the producer state, so that recovery no longer needs the earlier segments. If
-		// that fails, the next append tries again.
-		_ = r.writeSnapshot(r.LogTime())
-	}
+	r.EnsureSnapshot()
 	r.CheckDurability()
 }
 

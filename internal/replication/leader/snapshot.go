@@ -72,6 +72,14 @@ func (r *Leader) snapshotAllowance() uint64 {
 	return 2 * r.snapshot.last
 }
 
+// EnsureSnapshot writes the open segment's first snapshot, if it has none. That can fail, as on a full disk. The next append then tries
+// again, but an idle range has none, so whoever waits for HasSnapshot must call this too.
+func (r *Leader) EnsureSnapshot() {
+	if r.open && !r.snapshot.written {
+		_ = r.writeSnapshot(r.LogTime())
+	}
+}
+
 // HasSnapshot reports whether the open segment has a committed producer snapshot, so that recovering the
 // producers needs no earlier segment.
 func (r *Leader) HasSnapshot() bool {
