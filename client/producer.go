@@ -64,8 +64,8 @@ type Producer struct {
 	routingEpoch int // incremented when the boundaries change
 	// partitioner is from the last response of a topic with partitions.
 	partitioner string
-	// generation is from the last rejection that said that the topic has gained partitions, or 0.
-	generation uint32
+	// generation is from the last rejection that named one.
+	generation knownGeneration
 	// batchBytes is the size at which a batch is full. It is chosen so that all batches still being filled take
 	// at most half of the producer's buffer. Full batches can then queue while others are in flight.
 	batchBytes int

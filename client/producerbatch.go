@@ -51,7 +51,7 @@ type producerBatch struct {
 	// partitioner is the topic's partitioner, as far as the producer knew it at the first attempt with an unknown outcome, or
 	// else at the last attempt. earlierPartitioner is the same, but empty without such an attempt. The sender reads it unlocked.
 	partitioner, earlierPartitioner string
-	// generation selects the partitions among which the broker divides the batch, and is fixed like partitioner. keepGeneration
+	// generation selects the partitions among which the broker divides the batch; see chooseGeneration. keepGeneration
 	// makes the broker use it even if it is outdated. The sender reads both unlocked.
 	generation     uint32
 	keepGeneration bool

@@ -29,7 +29,9 @@ func (p *Producer) scheduleRetry(k *producerBatch, err error) bool {
 	var moved *movedError
 	if errors.As(err, &moved) {
 		p.setBoundaries(moved.cuts)
-		p.generation = moved.generation
+		if moved.generation > 0 {
+			p.generation = knownGeneration{moved.generation, k.tried}
+		}
 	}
 	k.state, p.needsRetry = batchRetrying, true
 	p.inFlight--
@@ -94,7 +96,9 @@ func (p *Producer) completeBatch(k *producerBatch, err error) {
 	case batchInFlight:
 		p.inFlight--
 	}
-	k.setResult(err)
+	if k.setResult(err); err == nil {
+		p.confirmGeneration(k)
+	}
 	if status.CodeOf(k.err) != status.Unknown {
 		p.retry.reset()
 	}

@@ -301,11 +301,10 @@ func (p *Producer) launch() *producerBatch {
 		k = p.divide(k)
 	}
 	p.setProducerFields(k)
-	// A generation that was just learned is recent enough. Otherwise no batch would pass while many partitions are being added.
-	k.keepGeneration = !k.ambiguousSince.IsZero() || k.rejection != nil && generationOf(k.rejection) > 0
+	p.chooseGeneration(k)
 	k.state, k.rejection, k.keyRanges = batchInFlight, nil, len(p.lanes)
 	if k.tried = time.Now(); k.ambiguousSince.IsZero() {
-		k.partitioner, k.generation = p.partitioner, max(p.generation, 1)
+		k.partitioner = p.partitioner
 	} else {
 		k.earlierPartitioner = k.partitioner
 	}

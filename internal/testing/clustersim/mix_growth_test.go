@@ -56,6 +56,9 @@ func (m *mix) growDuringStorm() {
 			end()
 			w.aftermath.Go(func() {
 				w.eventually("add-partitions", func(context.Context) error { return m.allNodesHave(count) })
+				if m.has("producer") && chosen(m.traits, topicPartitioners) != "" {
+					time.Sleep(5 * time.Second) // for so long, a Producer trusts the count that it knows
+				}
 				g.to = m.sent
 			})
 		}
