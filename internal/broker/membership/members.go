@@ -23,6 +23,8 @@ type Members struct {
 	verdict   liveness.Verdict
 	live      map[ident.StoreID]bool // indexes verdict.Live; nil until the first verdict
 	updatedAt time.Time              // time of the last verdict, or of the start
+	// diedAt holds when a verdict last took a store out of live.
+	diedAt map[ident.StoreID]time.Time
 	// exclusion and degraded are returned by the methods of the same names.
 	exclusion atomic.Pointer[liveness.Fault]
 	degraded  atomic.Bool
@@ -44,7 +46,7 @@ type Members struct {
 
 // NewMembers returns the membership view of store self. alone is true for a standalone broker. placeLike may be nil.
 func NewMembers(self ident.StoreID, alone bool, placeLike PlaceLikeFunc) *Members {
-	m := &Members{self: self, alone: alone, placeLike: placeLike, updatedAt: time.Now()}
+	m := &Members{self: self, alone: alone, placeLike: placeLike, updatedAt: time.Now(), diedAt: map[ident.StoreID]time.Time{}}
 	if m.lifecycle.caughtUp = make(chan struct{}); alone {
 		close(m.lifecycle.caughtUp)
 	}
@@ -75,6 +77,13 @@ func (m *Members) Alive(s ident.StoreID) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return !m.alone && (m.live == nil || m.live[s])
+}
+
+// DiedWithin reports whether this node has seen another one stop being alive during the last d.
+func (m *Members) DiedWithin(s ident.StoreID, d time.Duration) bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return time.Since(m.diedAt[s]) < d
 }
 
 // Running reports whether a store's node is running, even if it is out of service.
@@ -128,6 +137,11 @@ func (m *Members) SetVerdict(v liveness.Verdict) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.verdict, m.updatedAt = v, time.Now()
+	for s := range m.live {
+		if !now[s] {
+			m.diedAt[s] = m.updatedAt
+		}
+	}
 	same := len(now) == len(m.live)
 	for s := range now {
 		same = same && m.live[s]

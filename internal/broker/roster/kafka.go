@@ -3,6 +3,7 @@ package roster
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -12,6 +13,10 @@ import (
 
 // maxKafkaID is the highest ID of a node. It keeps IDs readable, and collisions rare.
 const maxKafkaID = 999_999
+
+// kafkaSessionTimeout is how long metadata still lists a dead node, as Kafka does by default (broker.session.timeout.ms). librdkafka
+// needs that time to find a group's next coordinator: if the old one vanishes first, send_offsets_to_transaction hangs.
+const kafkaSessionTimeout = 9 * time.Second
 
 // KafkaNode is a node as Kafka clients see it.
 type KafkaNode struct {
@@ -37,6 +42,8 @@ type KafkaCluster struct {
 	Self    int32
 	// Nodes holds this node and the live ones that have the listener, sorted by ID.
 	Nodes []KafkaNode
+	// Departing holds the nodes that have just died. Metadata lists them, but they lead and coordinate nothing.
+	Departing []KafkaNode
 
 	ro *Roster
 	// ids has all nodes that are not lost.
@@ -62,9 +69,11 @@ func (ro *Roster) KafkaCluster(l catalog.KafkaListener) *KafkaCluster {
 	c.ids = kafkaIDs(nodes)
 	c.Self, c.leaders = c.ids[self], nil
 	for _, n := range nodes {
-		if n.Store == self || !n.Lost && n.Kafka(l) != "" && ro.cfg.Members.Alive(n.Store) {
-			c.Nodes = append(c.Nodes, KafkaNode{c.ids[n.Store], n.Kafka(l), n.Attrs["zone"]})
-			c.leaders = append(c.leaders, n.Store)
+		node, listens := KafkaNode{c.ids[n.Store], n.Kafka(l), n.Attrs["zone"]}, !n.Lost && n.Kafka(l) != ""
+		if n.Store == self || listens && ro.cfg.Members.Alive(n.Store) {
+			c.Nodes, c.leaders = append(c.Nodes, node), append(c.leaders, n.Store)
+		} else if listens && ro.cfg.Members.DiedWithin(n.Store, kafkaSessionTimeout) {
+			c.Departing = append(c.Departing, node)
 		}
 	}
 	slices.SortFunc(c.Nodes, func(a, b KafkaNode) int { return cmp.Compare(a.ID, b.ID) })

@@ -83,7 +83,7 @@ func (k *call) cluster(withOperations bool) kmsg.DescribeClusterResponse {
 			out.ClusterAuthorizedOperations |= adminOperations
 		}
 	}
-	for _, n := range brokers.Nodes {
+	for _, n := range slices.Concat(brokers.Nodes, brokers.Departing) {
 		b := kmsg.DescribeClusterResponseBroker{NodeID: n.ID, Rack: orNull(n.Zone)}
 		b.Host, b.Port = hostPort(n.Address)
 		out.Brokers = append(out.Brokers, b)
