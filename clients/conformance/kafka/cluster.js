@@ -134,7 +134,12 @@ export class Cluster {
 
 	async #untilAllListed() {
 		for (const address of this.#nodes.keys()) {
-			await until(`${address} to list all nodes`, async () => (await this.#metadata(address)).brokers.length === NODES);
+			await until(`${address} to list all nodes`, async () => {
+				// A dead node stays among the brokers for a while, but leaves the in-sync replicas at once.
+				const { brokers, topics } = await this.#metadata(address);
+				const inSync = ({ replicas, isrs }) => isrs.length === replicas.length;
+				return brokers.length === NODES && topics.every(({ partitions }) => partitions.every(inSync));
+			});
 		}
 	}
 
