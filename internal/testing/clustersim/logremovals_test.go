@@ -17,6 +17,8 @@ type removals struct {
 	compaction *compactionAges
 	// erasable holds, for each key, the last record that an erasure may cover.
 	erasable map[string]int
+	// redrivingUntil is when the last redrive ended, or in the future while one runs.
+	redrivingUntil time.Time
 	// erasedAt holds the time at which a record's erasure was reported done.
 	erasedAt map[int]time.Time
 	// quiet is set once the writers have stopped.

@@ -60,7 +60,7 @@ func (m *mix) startEraser() {
 func (e *eraser) request(ctx context.Context) error {
 	var keys [][]byte
 	var records []int
-	before := maps.Clone(e.erasable)
+	before, began := maps.Clone(e.erasable), time.Now()
 	for i := pick(1, 2); i > 0; i-- {
 		key := cmp.Or(e.writes[rand.N(e.sent+1)].key, "absent")
 		keys, records, e.erasable[key] = append(keys, []byte(key)), append(records, e.ofKey(e.acked, key)...), math.MaxInt
@@ -72,6 +72,9 @@ func (e *eraser) request(ctx context.Context) error {
 	}
 	for _, key := range keys {
 		e.erasable[string(key)] = max(before[string(key)], e.sent)
+	}
+	if e.redrivingUntil.After(began) {
+		records = nil // a redrive that overlaps the request is a new write of the same values
 	}
 	e.pending = append(e.pending, keyErasure{accepted.Number, records})
 	return nil

@@ -77,7 +77,11 @@ func (m *mix) startQueue() *mixQueue {
 		q.operate(q.pauser(operator))
 	}
 	if m.has("redriven-jobs") {
-		q.operate(func(ctx context.Context) { _, _ = operator.RedriveAll(ctx) }) // the next call redrives the rest
+		q.operate(func(ctx context.Context) {
+			m.redrivingUntil = time.Now().Add(eventualTimeout)
+			_, _ = operator.RedriveAll(ctx) // the next call redrives the rest
+			m.redrivingUntil = time.Now()
+		})
 	}
 	w.finalChecks = append(w.finalChecks, func() { w.expectEmptyQueue(m.topic) })
 	w.finally("job-lost", q.expectFinished)
