@@ -13,7 +13,7 @@ import (
 )
 
 // PlanStoreMoves returns this node's part of planner.PlaceStateStores: the moves of the state stores and side stores that it leads.
-func (h *Host) PlanStoreMoves() (own []planner.StoreMove) {
+func (h *Host) PlanStoreMoves() []planner.StoreMove {
 	members := h.cfg.Members
 	if h.cfg.Cluster == nil || !members.CaughtUp() {
 		return nil
@@ -27,14 +27,7 @@ func (h *Host) PlanStoreMoves() (own []planner.StoreMove) {
 			}
 		}
 	}
-	for _, m := range planner.PlaceStateStores(h.cfg.Control.Nodes(), members.CanTakeLeaders, pairs) {
-		m.State = m.State && pairs[m.Number].Leader == h.cfg.Self
-		m.Side = m.Side && pairs[m.Number].SideLeader == h.cfg.Self
-		if m.State || m.Side {
-			own = append(own, m)
-		}
-	}
-	return own
+	return planner.OwnStoreMoves(h.cfg.Self, h.cfg.Control.Nodes(), members.CanTakeLeaders, pairs)
 }
 
 // catalogRange returns the only range of a store, or nil if the store is not in the local catalog.

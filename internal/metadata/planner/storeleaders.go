@@ -56,6 +56,20 @@ func PlaceStateStores(nodes []*catalog.Node, usable func(ident.StoreID) bool, pa
 	return moves
 }
 
+// OwnStoreMoves returns the part of PlaceStateStores that concerns the stores that self leads. A side store does not go ahead of a
+// state store that is on an unusable node, because a failover may take that one elsewhere.
+func OwnStoreMoves(self ident.StoreID, nodes []*catalog.Node, usable func(ident.StoreID) bool, pairs []StorePair) (own []StoreMove) {
+	for _, m := range PlaceStateStores(nodes, usable, pairs) {
+		pair := pairs[m.Number]
+		m.State = m.State && pair.Leader == self
+		m.Side = m.Side && pair.SideLeader == self && (usable(pair.Leader) || !usable(self))
+		if m.State || m.Side {
+			own = append(own, m)
+		}
+	}
+	return own
+}
+
 // storePlacement is the working state of PlaceStateStores.
 type storePlacement struct {
 	pairs []StorePair

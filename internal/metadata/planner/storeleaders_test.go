@@ -63,6 +63,17 @@ func TestStateStoresMoveOnlyWhenNeeded(t *testing.T) {
 	}
 }
 
+func TestSideStoreWaitsForFailoverOfItsStateStore(t *testing.T) {
+	pairs := pairsOn(3, 1)
+	pairs[0].SideLeader = store(1)
+	if got := OwnStoreMoves(store(1), anywhere(3), but(3), pairs); len(got) > 0 {
+		t.Errorf("moves = %+v, want none", got)
+	}
+	if got := OwnStoreMoves(store(1), anywhere(3), but(1, 3), pairs); len(got) != 2 || !got[0].Side || got[0].State {
+		t.Errorf("moves of a node that stops = %+v, want all of its stores", got)
+	}
+}
+
 // drawStores draws a cluster in which some nodes are draining or not usable, and some stores do not exist or have no leader.
 func drawStores(t *rapid.T) (nodes []*catalog.Node, usable func(ident.StoreID) bool, pairs []StorePair) {
 	nodes = anywhere(rapid.IntRange(1, 7).Draw(t, "nodes"))
