@@ -8,7 +8,7 @@ import { until } from './process.js';
 import * as rsyslog from './rsyslog.js';
 
 /** These clients commit the offset after the last record that they have returned, and not their position. */
-const COMMIT_RECORDS = ['franz-go', 'sarama', 'kafka-go'];
+const COMMIT_RECORDS = ['franz-go', 'sarama', 'kafka-go', 'kafkajs'];
 const clients = [...libraries, kafkaGo, kcat];
 const cluster = new Cluster();
 
@@ -33,7 +33,11 @@ async function createCompacted(topic, codecs) {
 	return { survivors, end: written.length, trailing: written.length - 1 - written.indexOf(survivors.at(-1)) };
 }
 
-const lagOf = async (topic, group) => (await cluster.json(['readers', topic])).find(({ name }) => name === group)?.lag_records;
+/** Returns a group's lag, once it has committed an offset. */
+async function lagOf(topic, group) {
+	const readers = await cluster.json(['readers', topic]);
+	return readers.find((reader) => reader.name === group && !reader.uncommitted_partitions)?.lag_records;
+}
 
 for (const codecs of new Set(clients.map((client) => client.codecs))) {
 	const readers = clients.filter((client) => client.codecs === codecs);
