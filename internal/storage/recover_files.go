@@ -92,7 +92,7 @@ func (r *recoverer) finishSegment(g *recoveredSegment) (kept, torn int64, err er
 	case g.sealed:
 		err = r.recoverFooter(g)
 	case g.wipe:
-		_, err = zeroFrom(g.f, g.path, g.tip.length, size)
+		err = r.wipeTail(g, size)
 	default:
 		kept, torn, err = r.recoverTail(g, size)
 	}
@@ -110,6 +110,19 @@ func (r *recoverer) finishSegment(g *recoveredSegment) (kept, torn int64, err er
 		g.tip.first = h.AppendTime
 	}
 	return kept, torn, err
+}
+
+// wipeTail zeroes the bytes that a truncation has discarded. It also writes those that read as zeros, because after a failed sync
+// the disk may still have the batches.
+func (r *recoverer) wipeTail(g *recoveredSegment, size int64) error {
+	zeros := make([]byte, 64<<10)
+	for at := g.tip.length; at < size; at += int64(len(zeros)) {
+		clear(zeros) // a vfs.File may modify its argument
+		if err := r.write(g, zeros[:min(int64(len(zeros)), size-at)], at); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // recoverHeader checks the file's header, and rewrites it if the segment has never been checkpointed.

@@ -22,7 +22,7 @@ func TestRecoverySurvivesCrashAtEveryStep(t *testing.T) {
 	oneProcessor(t)
 	tally := &tally{counts: map[string]int{}}
 	deaths := 0
-	for seed := range uint64(env(t, "QUIRE_CRASH_RECOVERIES", testscale.Pick(6, 60))) {
+	for seed := range uint64(env(t, "QUIRE_CRASH_RECOVERIES", testscale.Pick(13, 60))) {
 		died, err := crashRecoveries(t, seed, nil, tally)
 		deaths += died
 		if err != nil {
@@ -38,6 +38,7 @@ func TestRecoverySurvivesCrashAtEveryStep(t *testing.T) {
 func crashRecoveries(t *testing.T, seed uint64, story io.Writer, tally *tally) (deaths int, err error) {
 	synctest.Test(t, func(*testing.T) {
 		w := newWorld(seed, story, tally)
+		defer w.cleanup()
 		w.clearFaults()
 		if err = w.failedLife(); err != nil {
 			return
@@ -46,6 +47,7 @@ func crashRecoveries(t *testing.T, seed uint64, story io.Writer, tally *tally) (
 			f := w.fork()
 			f.disk.CrashAt(n)
 			if _, err = f.open(); err != nil {
+				f.cleanup()
 				return
 			}
 			if !f.disk.Frozen() {
@@ -112,6 +114,7 @@ func (w *world) dead(n int64) error {
 		f.cacheKept = false
 		f.tracef("the recovery died at change %d: %+v", n, o)
 		if _, err := f.open(); err != nil || !f.reconciled {
+			f.cleanup()
 			return fmt.Errorf("recovery died at change %d: %w", n, err)
 		}
 		if err := f.close(); err != nil {
