@@ -202,14 +202,18 @@ func (d *Driver) process() {
 	d.checkOpened()
 }
 
-// checkOpened unblocks OpenDriver once all single-member groups have applied their logs, or the driver has
-// failed.
+// checkOpened unblocks OpenDriver once all single-member groups have applied their logs and the others what they
+// know to be committed, or the driver has failed.
 func (d *Driver) checkOpened() {
 	if !d.opening {
 		return
 	}
 	for _, p := range d.replicas {
 		if p.until > 0 && p.alone() && (!p.leading || p.meta.Index < p.until) && d.err == nil {
+			return
+		}
+		// Entries that include a membership change are applied only after a write. A full disk must not prevent the start.
+		if p.meta.Index < p.storedCommit && d.outstanding > 0 && d.err == nil {
 			return
 		}
 	}

@@ -64,6 +64,23 @@ func (n *clusterNode) has(topic string) (there bool) {
 	return there
 }
 
+func TestRestartBeginsWithSyncedCatalogAfterMembershipChange(t *testing.T) {
+	inCluster(t, true, func(t *testing.T, c *cluster) {
+		learner := c.newNode(t)
+		c.must(t, learner.start(nil))
+		n := c.leader(1)
+		c.must(t, n.driver.ChangeMembers(1, multiraft.Change{Learners: []ident.StoreID{learner.id}}))
+		c.must(t, n.create(t.Context(), "t"))
+		c.must(t, n.catalog.SyncApplied(t.Context()))
+		for range 20 {
+			n.leave()
+			if c.must(t, n.start(nil)); !n.has("t") {
+				t.Fatal("the catalog was opened without a synced topic")
+			}
+		}
+	})
+}
+
 // A command is forwarded to the leader, and Propose returns once the local catalog has applied it.
 func TestEveryMemberAcceptsCommands(t *testing.T) {
 	inCluster(t, true, func(t *testing.T, c *cluster) {

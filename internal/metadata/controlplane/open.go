@@ -169,6 +169,7 @@ func (d *Driver) restore(states map[multiraft.GroupID]multiraft.State) error {
 		}
 		p := d.replicas[id]
 		d.publishStatus(p)
+		p.storedCommit = s.Hard.Commit
 		if p.alone() {
 			// Make OpenDriver wait until the first entry of the next term is applied, because that entry
 			// commits all earlier ones.

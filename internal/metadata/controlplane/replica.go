@@ -32,6 +32,8 @@ type replica struct {
 	campaigned bool
 	// until is the index that must be applied before OpenDriver returns.
 	until uint64
+	// storedCommit is the commit index that the log had when it was opened.
+	storedCommit uint64
 
 	// status is the last published status. It is valid only if published is set.
 	status    groupStatus
