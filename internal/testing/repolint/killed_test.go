@@ -3,9 +3,6 @@
 package repolint
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,17 +16,19 @@ import (
 const mutantsVariable = "QUIRE_MUTANTS"
 
 // TestMutantsAreKilled checks that the test cited for each guarantee fails when the guarantee's mutant is
-// applied. Each mutant needs its own build.
+// applied.
 func TestMutantsAreKilled(t *testing.T) {
-	for _, g := range selectedGuarantees(t) {
+	guarantees := selectedGuarantees(t)
+	builds := planBuilds(t, guarantees)
+	for _, g := range guarantees {
 		for _, p := range g.proofs {
 			t.Run(g.id+"/"+p.mutant, func(t *testing.T) {
-				t.Parallel() // a build uses only about one CPU
+				t.Parallel()
+				b, kill := builds.of(t, p.mutant), killWithTest
 				if p.pkg == simulationPackage {
-					killWithScript(t, p)
-				} else {
-					killWithTest(t, p)
+					kill = killWithScript
 				}
+				kill(t, b, p)
 			})
 		}
 	}
@@ -69,18 +68,14 @@ func mutatedFiles(t *testing.T, mutant string) map[string][]byte {
 	return changed
 }
 
-// killWithTest runs the proof's test against its mutant and expects it to fail. The mutant is applied through a
-// build overlay, so the working tree is not modified.
-func killWithTest(t *testing.T, p proof) {
-	overlay := writeOverlay(t, mutatedFiles(t, p.mutant))
-	pattern := "^" + p.test + "$"
-	if p.sub != "" {
-		pattern += "/^" + p.sub + "$"
+// killWithTest runs the proof's test against its mutant and expects it to fail.
+func killWithTest(t *testing.T, b *build, p proof) {
+	if b.combined {
+		if out, failed := runProof(t, b, p, nil); failed {
+			t.Fatalf("%s fails even without a mutant:\n%s", p.test, out)
+		}
 	}
-	args := []string{
-		"test", "-tags=ci", "-overlay=" + overlay, "-count=1", "-failfast", "-vet=off", "-timeout=3m",
-		"-run=" + pattern, "./" + p.pkg,
-	}
+	var args []string
 	if repository(t).importedByTests(p.pkg, "pgregory.net/rapid") {
 		// Run enough checks to make a rare failure reliable. The counterexample is not needed, so skip
 		// shrinking.
@@ -88,23 +83,29 @@ func killWithTest(t *testing.T, p proof) {
 	}
 	if p.pkg == "internal/testing/e2e" {
 		// Whether a multi-process test hits the bug can depend on timing, so repeat it.
-		args = append(args, "-count=5")
+		args = append(args, "-test.count=5")
 	}
-	cmd := exec.CommandContext(t.Context(), "go", args...)
-	cmd.Dir = root()
-	cmd.Env = append(os.Environ(), overlayVariable+"="+overlay, "QUIRE_LONG=1")
-	out, err := cmd.CombinedOutput()
-	var exit *exec.ExitError
-	switch {
-	case err == nil:
+	out, failed := runProof(t, b, p, []string{activeVariable + "=" + p.mutant, "QUIRE_LONG=1"}, args...)
+	if !failed {
 		t.Errorf("%s still passes with the mutant %s:\n%s", p.test, p.mutant, out)
-	case !errors.As(err, &exit):
-		t.Fatal(err)
-	case bytes.Contains(out, []byte("[build failed]")) || bytes.Contains(out, []byte("[setup failed]")):
-		t.Errorf("the mutant %s does not build:\n%s", p.mutant, out)
-	case !bytes.Contains(out, []byte("FAIL")):
-		t.Errorf("the test of the mutant %s was not run:\n%s", p.mutant, out)
 	}
+}
+
+// runProof runs the proof's test with more environment variables and arguments.
+func runProof(t *testing.T, b *build, p proof, env []string, args ...string) (output string, failed bool) {
+	pattern := "^" + p.test + "$"
+	if p.sub != "" {
+		pattern += "/^" + p.sub + "$"
+	}
+	args = append([]string{"-test.v", "-test.failfast", "-test.timeout=3m", "-test.run=" + pattern}, args...)
+	cmd := exec.CommandContext(t.Context(), b.binary(t, p.pkg), args...)
+	cmd.Dir = filepath.Join(root(), p.pkg)
+	cmd.Env = slices.Concat(cmd.Environ(), env, []string{overlayVariable + "=" + b.overlay})
+	out, err := cmd.CombinedOutput()
+	if !strings.Contains(string(out), "=== RUN") {
+		t.Fatalf("%s did not start: %v\n%s", p.test, err, out)
+	}
+	return string(out), err != nil
 }
 
 // importedByTests reports whether the tests of pkg import the given package.
@@ -112,31 +113,4 @@ func (t *tree) importedByTests(pkg, imported string) bool {
 	return slices.ContainsFunc(t.packages()[pkg], func(s source) bool {
 		return s.test && slices.Contains(s.imports(), imported)
 	})
-}
-
-// writeOverlay writes the changed files and an overlay file for the go command, and returns the overlay's path.
-func writeOverlay(t *testing.T, changed map[string][]byte) string {
-	t.Helper()
-	dir := t.TempDir()
-	base, err := filepath.Abs(root())
-	if err != nil {
-		t.Fatal(err)
-	}
-	replace := map[string]string{}
-	for name, content := range changed {
-		file := filepath.Join(dir, strings.ReplaceAll(name, "/", "_"))
-		if err := os.WriteFile(file, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		replace[filepath.Join(base, filepath.FromSlash(name))] = file
-	}
-	list, err := json.Marshal(map[string]any{"Replace": replace})
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(dir, "overlay.json")
-	if err := os.WriteFile(file, list, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return file
 }

@@ -21,6 +21,7 @@ var clusterCode = regexp.MustCompile(
 // TestSimulationStrength reports how many seeds the whole-broker simulation needs to detect each mutant of cluster
 // behaviour. It is a measurement: a survivor calls for a better workload, and does not fail the test.
 func TestSimulationStrength(t *testing.T) {
+	builds := planBuilds(t, selectedGuarantees(t))
 	// Map order varies, so runs that reach their time limit do not all omit the same mutants.
 	for mutant := range clusterMutants(t) {
 		t.Run(mutant, func(t *testing.T) {
@@ -29,7 +30,7 @@ func TestSimulationStrength(t *testing.T) {
 				t.Logf("%s: not measured, because the time limit is near", mutant)
 				return
 			}
-			sim := buildSimulation(t, mutant)
+			sim := simulation{builds.of(t, mutant).binary(t, simulationPackage), mutant}
 			tried := 0
 			for ; tried < *maxSeeds && !outOfTime(t); tried++ {
 				if seed := *firstSeed + tried; sim.fails(t, seed) {
