@@ -122,6 +122,19 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 	}
 }
 
+// No time passes after the read, so no background work can have logged the expiry in its place.
+func TestValueReadAsExpiredStaysExpiredAfterRestart(t *testing.T) {
+	withSkew(t, time.Hour, func(_ *testing.T, b *skewed) {
+		const ttl = 10*time.Minute + 50*time.Millisecond
+		b.put("x", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(ttl)}})
+		b.pass(ttl + time.Millisecond)
+		b.expectKeys("x", "-")
+		b.skew.Store(0)
+		b.restart()
+		b.expectKeys("x", "-")
+	})
+}
+
 func TestIdleLogThatIsAheadKeepsTimeAcrossRestart(t *testing.T) {
 	withSkew(t, year, func(_ *testing.T, b *skewed) {
 		b.put("k", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}})

@@ -78,14 +78,41 @@ func TestPartitionIsGrantedOnlyAfterItsRelease(t *testing.T) {
 	f.expectPhase(Reconciling, 2)
 	b.gets("2 [2 3]")
 	f.expectPhase(Stable, 2)
-	f.expect(f.Commit(f.now, old, Stamp{}, at(9)), ErrStaleEpoch)
+	f.expect(f.Commit(f.now, old, Stamp{}, inPartitions(2)), ErrStaleEpoch)
 	f.expect(f.CheckFetcher(f.now, old), ErrStaleEpoch)
-	f.writer(1).begin().send(old, 9, IllegalGeneration)
 
 	a.Caller = old // the response was lost
 	a.gets("2 [0 1]")
 	a.Caller, a.Owned = old, b.Owned
 	a.beat(FencedMemberEpoch)
+}
+
+func inPartitions(numbers ...int32) []TopicOffsets {
+	commit := TopicOffsets{ID: orders, Name: "orders"}
+	for _, number := range numbers {
+		commit.Offsets = append(commit.Offsets, Offset{Partition: number, Offset: 9})
+	}
+	return []TopicOffsets{commit}
+}
+
+func TestEarlierEpochCommitsOnlyPartitionsOwnedEverSince(t *testing.T) {
+	f := stable(t)
+	a := f.beater("a").gets("1 [0 1 2 3]")
+	old, b := a.Caller, f.beater("b").gets("2")
+	a.gets("1 [0 1]").gets("2 [0 1]")
+	f.expect(f.Commit(f.now, old, Stamp{}, inPartitions(0, 1)), nil)
+	f.expect(f.Commit(f.now, old, Stamp{}, inPartitions(0, 2)), ErrStaleEpoch)
+	f.writer(1).begin().send(old, 9, 0)
+
+	b.gets("2 [2 3]")
+	f.expect(f.Leave(f.now, "b", ""), nil)
+	a.gets("3 [0 1 2 3]")
+	f.expect(f.Commit(f.now, old, Stamp{}, inPartitions(0)), nil)
+	f.expect(f.Commit(f.now, old, Stamp{}, inPartitions(2)), ErrStaleEpoch)
+
+	f.failOver()
+	f.expect(f.Commit(f.now, old, Stamp{}, inPartitions(2)), ErrStaleEpoch)
+	f.writer(2).begin().send(old, 9, IllegalGeneration)
 }
 
 func TestLateHeartbeatReleasesNothing(t *testing.T) {

@@ -40,8 +40,11 @@ func (d *decoder) assignments(s *State, now Time) {
 	for n := d.Uvarint(); n > 0 && !d.Bad; n-- {
 		t := &assignedTopic{id: d.topicID(), name: d.text(), deleted: d.flag()}
 		for n := d.Uvarint(); n > 0 && !d.Bad; n-- {
-			p := slot{numbered[d.upTo(last)], numbered[d.upTo(last)], d.flag()}
+			p := slot{target: numbered[d.upTo(last)], owner: numbered[d.upTo(last)], revoked: d.flag()}
 			d.require(p.owner != nil || !p.revoked)
+			if p.owner != nil {
+				p.since = p.owner.epoch
+			}
 			t.slots = append(t.slots, p)
 		}
 		d.require(last > 0 && (t.deleted || s.topics.live[t.name] == nil))

@@ -123,7 +123,7 @@ func (s *beatSim) owners() map[partitionID]*beatClient {
 	owners := map[partitionID]*beatClient{}
 	for _, c := range s.clients {
 		if s.evicted[c.Member] = c.Generation > JoinEpoch && (s.evicted[c.Member] || s.members.byID[c.Member] == nil); s.evicted[c.Member] {
-			if _, err := s.committer(s.now, c.Caller); err == nil {
+			if _, err := s.committer(s.now, c.Caller, at(1)); err == nil {
 				s.t.Fatalf("%s can commit after its removal", c.Member)
 			}
 			continue
@@ -133,9 +133,22 @@ func (s *beatSim) owners() map[partitionID]*beatClient {
 				s.t.Fatalf("%s and %s both consume %v", owners[p].Member, c.Member, p)
 			}
 			owners[p] = c
+			s.checkLateCommits(p, c)
 		}
 	}
 	return owners
+}
+
+// checkLateCommits fails if another member than a partition's consumer can commit it with its previous epoch.
+func (s *beatSim) checkLateCommits(p partitionID, consumer *beatClient) {
+	commit := []TopicOffsets{{ID: p.topic, Offsets: []Offset{{Partition: p.number}}}}
+	for _, c := range s.clients {
+		late := c.Caller
+		late.Generation--
+		if _, err := s.committer(s.now, late, commit); err == nil && c != consumer {
+			s.t.Fatalf("%s can commit %v with epoch %d while %s consumes it", c.Member, p, late.Generation, consumer.Member)
+		}
+	}
 }
 
 func (s *beatSim) checkSettled() {

@@ -143,22 +143,26 @@ func (c Caller) IsStandalone() bool { return c.Generation < 0 }
 var errOffsetsTooLarge = reject(InvalidCommitOffsetSize, "the offsets of a group must be at most %d bytes, at %d bytes plus metadata each: "+
 	"delete those of unused topics, or commit less metadata", MaxOffsetBytes, offsetOverhead)
 
-// committer returns the member that sent a commit, if its generation or epoch is the current one.
-func (s *State) committer(now Time, c Caller) (*Member, error) {
+// committer returns the member that sent a commit, if its generation or epoch is the current one. A heartbeat can raise the epoch
+// while a commit is in flight, so an earlier one is good for the partitions that the member has owned ever since (KIP-1251).
+func (s *State) committer(now Time, c Caller, commit []TopicOffsets) (*Member, error) {
 	if !s.brokerAssigns {
 		return s.current(now, c)
 	}
 	m, err := s.find(c)
-	if err == nil && (m.away || c.Generation != m.epoch) {
+	switch {
+	case err != nil:
+		return nil, err
+	case m.away, c.Generation > m.epoch, c.Generation < m.epoch && !s.topics.ownedSince(m, c.Generation, commit):
 		return nil, ErrStaleEpoch
 	}
-	return m, err
+	return m, nil
 }
 
 // CheckFetcher returns an error if a member of the consumer protocol fetches offsets with another epoch than its current one.
 func (s *State) CheckFetcher(now Time, c Caller) (err error) {
 	if s.brokerAssigns && c.Member != "" && !c.IsStandalone() {
-		_, err = s.committer(now, c)
+		_, err = s.committer(now, c, nil)
 	}
 	return err
 }
@@ -168,7 +172,7 @@ func (s *State) Commit(now Time, c Caller, stamp Stamp, commit []TopicOffsets) e
 	var member *Member
 	if !c.IsStandalone() || s.phase != Empty {
 		var err error
-		if member, err = s.committer(now, c); err != nil {
+		if member, err = s.committer(now, c, commit); err != nil {
 			return err
 		}
 		if s.phase == CompletingRebalance { // the member does not know its partitions yet

@@ -142,7 +142,7 @@ func (s *State) freeRevoked(m *Member, owned report) bool {
 func (s *State) grant(m *Member) (granted bool) {
 	for _, p := range s.topics.slots() {
 		if p.target == m && p.owner == nil {
-			p.owner, granted = m, true
+			p.owner, p.since, granted = m, s.generation, true
 		}
 	}
 	if granted {

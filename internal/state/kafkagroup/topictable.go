@@ -37,6 +37,8 @@ type slot struct {
 	target, owner *Member
 	// revoked is set once it has been removed from the owner's assignment.
 	revoked bool
+	// since is an epoch from which the owner has had it without a break. It is not stored: a load assumes the owner's current epoch.
+	since int32
 }
 
 // assignee returns the member in whose assignment the partition is, or nil.
@@ -87,6 +89,23 @@ func (tt *topicTable) slots() iter.Seq2[partitionID, *slot] {
 			}
 		}
 	}
+}
+
+// ownedSince reports whether a commit has partitions, and a member has owned them all from the given epoch on.
+func (tt *topicTable) ownedSince(m *Member, epoch int32, commit []TopicOffsets) bool {
+	others := map[partitionID]bool{}
+	for id := range partitionsOf(commit) {
+		others[id] = true
+	}
+	if len(others) == 0 {
+		return false
+	}
+	for id, p := range tt.slots() {
+		if p.owner == m && p.since <= epoch {
+			delete(others, id)
+		}
+	}
+	return len(others) == 0
 }
 
 // changes returns those of the named topics that are new, have grown or, without partitions, have been deleted. It also returns the bytes

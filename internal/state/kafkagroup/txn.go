@@ -152,7 +152,7 @@ func (s *State) CommitInTxn(now Time, r TxnCommit) (Ticket, error) {
 	case !p.Accepts(r.Txn.Epoch, r.Txn.Timeline):
 		return 0, ErrNotInTxn
 	}
-	if err := s.checkTxnConsumer(now, r.Caller); err != nil {
+	if err := s.checkTxnConsumer(now, r.Caller, r.Offsets); err != nil {
 		return 0, err
 	}
 	if p.ticket != 0 && r.Ticket != p.ticket {
@@ -171,14 +171,14 @@ func (s *State) CommitInTxn(now Time, r TxnCommit) (Ticket, error) {
 }
 
 // checkTxnConsumer returns an error if a transaction names a consumer that has been fenced.
-func (s *State) checkTxnConsumer(now Time, c Caller) error {
+func (s *State) checkTxnConsumer(now Time, c Caller, commit []TopicOffsets) error {
 	if c.IsStandalone() && (s.phase == Empty || c.Member == "" && c.Instance == "") {
 		return nil
 	}
 	if m := s.members.byID[c.Member]; m != nil {
 		c.Identity = m.Identity // the producer may have its own login, and could as well have named no member
 	}
-	_, err := s.committer(now, c)
+	_, err := s.committer(now, c, commit)
 	if errors.Is(err, ErrStaleEpoch) {
 		return ErrIllegalGeneration // producers know only this code
 	}
