@@ -22,7 +22,9 @@ type moving struct {
 	write, happen func()
 	// late delays happen until the open segment has been copied.
 	late bool
-	// open holds the ends of the open segments. It is nil before the first cut.
+	// repeats is the number of later cuts for which both are called again.
+	repeats int
+	// open holds the ends of the open segments. It is nil until write has been called.
 	open map[uint64]uint64
 }
 
@@ -37,12 +39,19 @@ func (m *moving) BackupCut(ctx context.Context, previous *client.BackupCut) (cli
 }
 
 func (m *moving) BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error) {
+	if m.open == nil {
+		return m.cluster.Admin().BackupRecords(ctx, p)
+	}
 	if p.End == 0 { // only an open segment has no known end
 		m.open[p.File] = 0
 	}
 	if _, open := m.open[p.File]; m.happen != nil && (!m.late || !open) {
 		m.happen()
-		m.happen = nil
+		if m.repeats--; m.repeats < 0 {
+			m.happen = nil
+		} else {
+			m.open = nil
+		}
 	}
 	return m.cluster.Admin().BackupRecords(ctx, p)
 }
@@ -96,7 +105,8 @@ func TestBackupOmitsSegmentsRemovedByRetention(t *testing.T) {
 	}
 }
 
-// Compaction moves a cache's values from the oldest segments to new ones while the log is being copied.
+// Compaction moves a cache's values from the oldest segments to new ones while the log is being copied. It does so in all four
+// passes after which a backup would accept that retention has removed those segments.
 func TestBackupIncludesValuesMovedByCompaction(t *testing.T) {
 	t.Run("before the open segment is copied", func(t *testing.T) { backUpBesideCompaction(t, false) })
 	t.Run("after it", func(t *testing.T) { backUpBesideCompaction(t, true) })
@@ -125,7 +135,7 @@ func backUpBesideCompaction(t *testing.T, late bool) {
 			}
 		}
 	}
-	from := &moving{cluster: c, write: write, late: late, happen: func() {
+	from := &moving{cluster: c, write: write, late: late, repeats: 3, happen: func() {
 		first := uint64(0)
 		c.until("a compaction", func(d *client.TopicDescription) bool {
 			if first == 0 {
