@@ -209,8 +209,12 @@ func (s *State) subscribe(now Time, m *Member, p Profile, c Catalog) error {
 		m.Profile, m.knownEpoch = p, nextEpoch(s.generation)
 		s.members.add(m)
 	} else if !p.sameStatement(&m.Profile) {
+		found := p.newMatches(&m.Profile)
 		s.release(now, m)
 		s.members.update(m, p)
+		if len(found) > 0 && s.shareMatches(m, found) {
+			sameInput = false
+		}
 	}
 	for _, t := range topics {
 		s.topics.apply(t)
@@ -245,4 +249,32 @@ func (s *State) Match(now Time, c Caller, pattern string, matches []string, cata
 	p := m.Profile
 	p.Matches, p.Topics = union(matches), union(p.Named, matches)
 	return s.subscribe(now, m, p, catalog)
+}
+
+// newMatches returns the topics that an unchanged pattern has begun to match since the old profile.
+func (p *Profile) newMatches(old *Profile) []string {
+	if p.Pattern != old.Pattern {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(p.Matches), func(topic string) bool {
+		_, known := slices.BinarySearch(old.Matches, topic)
+		return known
+	})
+}
+
+// shareMatches adds a member's new matches to the members with the same pattern and identity, and reports whether any lacked them.
+// The finder would otherwise be granted a new topic alone, and each further member that found it would move partitions again.
+func (s *State) shareMatches(finder *Member, found []string) (added bool) {
+	for _, m := range s.members.list {
+		if m.Pattern != finder.Pattern || m.Identity != finder.Identity {
+			continue
+		}
+		p := m.Profile
+		p.Matches, p.Topics = union(p.Matches, found), union(p.Topics, found)
+		if len(p.Matches) > len(m.Matches) && s.checkLimits(&p, m) == nil {
+			s.members.update(m, p)
+			added = true
+		}
+	}
+	return added
 }

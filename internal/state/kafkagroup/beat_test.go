@@ -240,3 +240,23 @@ func TestPatternMatchesWholeNames(t *testing.T) {
 		expectRejection(t, err, InvalidRegularExpression, "pattern")
 	}
 }
+
+func TestNewMatchIsDividedAmongMembersWithSamePatternAndIdentity(t *testing.T) {
+	f := stable(t)
+	join := func(id, identity, pattern string) *beater {
+		b := f.beater(id)
+		b.Identity, b.Named, b.Pattern = identity, []string{}, &pattern
+		b.beat(0).Pattern = nil
+		return b
+	}
+	a, b := join("a", "shop", "o.*"), join("b", "shop", "o.*")
+	otherIdentity, otherPattern := join("c", "guest", "o.*"), join("d", "shop", "x.*")
+	f.expect(f.Match(f.now, a.Caller, "o.*", []string{"orders"}, a.topics), nil)
+	a.gets("5 [0 2]")
+	f.failOver()
+	b.gets("5 [1 3]")
+	otherIdentity.gets("5")
+	otherPattern.gets("5")
+	f.expect(f.Match(f.now, b.Caller, "o.*", []string{"orders"}, b.topics), nil)
+	b.gets("5 [1 3]")
+}
