@@ -350,3 +350,19 @@ func TestOffsetsBelongToTopicID(t *testing.T) {
 		}
 	})
 }
+
+func TestGroupCanBeDeletedAsSoonAsLastSessionEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.groupTopic("orders", 1)
+		c := b.dial()
+		session := time.Duration(joinRequest("g").SessionTimeoutMillis) * time.Millisecond
+		for range 2 { // the sessions end at different times between two rounds of maintenance
+			c.joinAlone("g", "orders", 0)
+			time.Sleep(session - 50*time.Millisecond)
+			expectCode(t, c.deleteGroup("g"), kerr.NonEmptyGroup)
+			time.Sleep(100 * time.Millisecond)
+			expectCode(t, c.deleteGroup("g"), nil)
+		}
+	})
+}

@@ -184,7 +184,7 @@ func (g *group) Serve(ctx context.Context, request wire.Message) (wire.Message, 
 	case !ok:
 		return nil, coord.ErrUnexpectedRequest
 	case m.Op == peerpb.KafkaGroupRequest_OP_DELETE:
-		return g.deleteIf(ctx, g.state.CheckDeletable)
+		return g.deleteIf(ctx, g.checkDeletable)
 	case m.Op == peerpb.KafkaGroupRequest_OP_PRUNE:
 		return g.prune(ctx)
 	}
@@ -299,6 +299,15 @@ func (g *group) prune(ctx context.Context) (*peerpb.KafkaGroupResponse, error) {
 		return nil, err
 	}
 	return nil, coord.ErrNotCoordinator // the retry loads the group again, and may find it unused
+}
+
+// checkDeletable applies the timeouts first, because a client that has waited for the last session's end does not retry.
+func (g *group) checkDeletable() error {
+	if g.checkServing() == nil && !g.own.Draining() {
+		g.state.Expire(g.now())
+		g.publish()
+	}
+	return g.state.CheckDeletable()
 }
 
 func (g *group) checkUnused() error {
