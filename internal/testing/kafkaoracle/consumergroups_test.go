@@ -195,7 +195,7 @@ func (g *consumerGroup) useWrongEpochs() {
 	p.addGroup("", g.group)
 	for i, c := range []caller{m.caller, {m.member, nil, m.generation - 1}, {m.member, nil, m.generation + 1}, {"nobody", nil, m.generation}, outsider} {
 		note := []string{"the current epoch", "the previous epoch", "a future epoch", "an unknown member", "no member"}[i]
-		g.commitAndFetch(note, c, int64(i))
+		g.commitAndFetch(note, c, int64(max(i, 1))) // only Quire accepts the second, so it repeats the first offset
 		p.sendOffset(note, g.group, c, partition{g.at.topic, int32(6 + i)}, int64(i))
 	}
 	p.end("", true)

@@ -83,6 +83,8 @@ var differences = []difference{
 		"nodes repeat the requests that they forward, and franz-go leaves that way",
 		`the previous epoch, without its partitions @ ErrorCode: FENCED_MEMBER_EPOCH => NONE`,
 		`epoch -2 without an instance @ ErrorCode: INVALID_REQUEST => UNKNOWN_MEMBER_ID`),
+	differs("A commit may carry an earlier member epoch, if the member has owned its partitions ever since", "a heartbeat can overtake it (KIP-1251)",
+		`^OffsetCommit.*the previous epoch @ \S*ErrorCode: STALE_MEMBER_EPOCH => NONE`),
 	differs("A group's generations and epochs continue when it changes its protocol", "both protocols share one counter",
 		`after a change of protocol @ \S*Epoch: [12] => [34]`, `^JoinGroup: .* @ classic again.Generation: 1 => 5`),
 	differs("With `group.protocol=consumer`, a group is `Stable` while a static member is away, and accepts a TxnOffsetCommit without a member",
