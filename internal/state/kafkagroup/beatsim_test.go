@@ -196,6 +196,9 @@ func TestPartitionsHaveOneOwnerAndSettleUnderFaults(t *testing.T) {
 				}
 			}
 			s.checkSettled()
+			s.pass(beatSessionTimeout)
+			s.failOver() // a group that its members have left must still load
+			s.expectPhase(Empty, 0)
 		})
 	}
 }

@@ -148,7 +148,7 @@ func (tt *topicTable) apply(t Topic) {
 // trim drops the topics that have neither targets nor owners.
 func (tt *topicTable) trim() {
 	tt.list = slices.DeleteFunc(tt.list, func(t *assignedTopic) bool {
-		unused := !slices.ContainsFunc(t.slots, func(p slot) bool { return p != slot{} })
+		unused := !slices.ContainsFunc(t.slots, func(p slot) bool { return p.target != nil || p.owner != nil })
 		if unused && !t.deleted {
 			delete(tt.live, t.name)
 		}
