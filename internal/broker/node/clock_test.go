@@ -125,7 +125,7 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 // No time passes after the read, so no background work can have logged the expiry in its place.
 func TestValueReadAsExpiredStaysExpiredAfterRestart(t *testing.T) {
 	withSkew(t, time.Hour, func(_ *testing.T, b *skewed) {
-		const ttl = 10*time.Minute + 50*time.Millisecond
+		const ttl = 10*time.Minute + 100*time.Millisecond // between two rounds of maintenance
 		b.put("x", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(ttl)}})
 		b.pass(ttl + time.Millisecond)
 		b.expectKeys("x", "-")

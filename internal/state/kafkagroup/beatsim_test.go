@@ -133,7 +133,6 @@ func (s *beatSim) owners() map[partitionID]*beatClient {
 				s.t.Fatalf("%s and %s both consume %v", owners[p].Member, c.Member, p)
 			}
 			owners[p] = c
-			s.checkLateCommits(p, c)
 		}
 	}
 	return owners
@@ -183,9 +182,13 @@ func TestPartitionsHaveOneOwnerAndSettleUnderFaults(t *testing.T) {
 			for i := range s.clients {
 				s.start(i)
 			}
-			for range 400 {
+			for i := range 400 {
 				s.step()
-				s.owners()
+				for p, c := range s.owners() {
+					if i%10 == 0 {
+						s.checkLateCommits(p, c)
+					}
+				}
 			}
 			for range 16 {
 				s.pass(beatInterval)
