@@ -3,9 +3,11 @@ package storage
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,6 +51,9 @@ func storeWithDeletedSegment(t *testing.T, fs *faultfs.FS, cfg Config, batches i
 func filesWithMarker(t *testing.T, fs *faultfs.FS) (paths []string) {
 	for _, file := range fs.Files() {
 		f, err := fs.Open(file.Path)
+		if errors.Is(err, os.ErrNotExist) { // an open store has renamed it since the listing
+			return filesWithMarker(t, fs)
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
