@@ -74,14 +74,16 @@ func (c *Cluster) connect() {
 	}
 }
 
-// members returns the catalog's nodes for Raft membership decisions. A node that was just removed after
-// draining is still reported as a member, so that it keeps receiving catalog updates until it disconnects.
-func (c *Cluster) members() []*catalog.Node {
-	nodes := c.Nodes()
+// members returns the catalog's nodes for Raft membership decisions.
+func (c *Cluster) members() []*catalog.Node { return c.leavers.keepDraining(c.Nodes()) }
+
+// keepDraining changes the removed nodes that are still connected back into draining ones. They then receive catalog updates
+// until they disconnect, but get no vote.
+func (l *leavers) keepDraining(nodes []*catalog.Node) []*catalog.Node {
 	for i, n := range nodes {
-		if n.Lost && c.leavers.connected(n) {
+		if n.Lost && l.connected(n) {
 			leaving := *n
-			leaving.Lost = false
+			leaving.Lost, leaving.Draining = false, true
 			nodes[i] = &leaving
 		}
 	}

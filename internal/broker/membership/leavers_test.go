@@ -8,6 +8,8 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/multiraft"
+	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/storage"
 )
 
@@ -38,6 +40,23 @@ func TestRemovedNodeStaysConnectedUntilStopped(t *testing.T) {
 			t.Error("node that never stops was not disconnected")
 		}
 	})
+}
+
+// The verdict on who is alive can be older than the removals. A group that grew to three voters would stop with those two nodes.
+func TestRemovedNodesGetNoVoteWhileTheyStop(t *testing.T) {
+	var l leavers
+	var group multiraft.Membership
+	var nodes []*catalog.Node
+	group.State.Voters, group.State.Learners = []uint64{1}, []uint64{2, 3}
+	for id := byte(1); id <= 3; id++ {
+		store, leaves := ident.StoreID{id}, id > 1
+		group.Members = append(group.Members, multiraft.Member{ID: multiraft.PeerID(id), Store: store})
+		l.connected(&catalog.Node{Store: store, Draining: leaves})
+		nodes = append(nodes, &catalog.Node{Store: store, Lost: leaves})
+	}
+	if change, due := planner.Voters(group, l.keepDraining(nodes), func(ident.StoreID) bool { return true }); due {
+		t.Errorf("the change %+v is due, want none", change)
+	}
 }
 
 // Every caller gets the rejection error, even while further rejections are reported concurrently.
