@@ -75,15 +75,11 @@ func killWithTest(t *testing.T, b *build, p proof) {
 			t.Fatalf("%s fails even without a mutant:\n%s", p.test, out)
 		}
 	}
-	var args []string
+	args := []string{"-test.count=5"} // whether a test hits the bug can depend on scheduling; the first failure ends the run
 	if repository(t).importedByTests(p.pkg, "pgregory.net/rapid") {
 		// Run enough checks to make a rare failure reliable. The counterexample is not needed, so skip
 		// shrinking.
 		args = append(args, "-rapid.checks=5000", "-rapid.shrinktime=0s", "-rapid.nofailfile")
-	}
-	if p.pkg == "internal/testing/e2e" {
-		// Whether a multi-process test hits the bug can depend on timing, so repeat it.
-		args = append(args, "-test.count=5")
 	}
 	out, failed := runProof(t, b, p, []string{activeVariable + "=" + p.mutant, "QUIRE_LONG=1"}, args...)
 	if !failed {
