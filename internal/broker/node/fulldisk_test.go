@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -145,6 +146,12 @@ func TestFullDiskCompactsLargeCacheAfterDeletes(t *testing.T) {
 
 // The tombstones of all keys are larger than the reserve, so compaction must keep up with the deletes.
 func TestFullDiskDeletesMoreKeysThanReserveHolds(t *testing.T) {
+	for i := range testscale.Pick(1, 30) { // the deletes and the copies interleave differently each time
+		t.Run(fmt.Sprint(i), deleteAllKeysOfFullCache)
+	}
+}
+
+func deleteAllKeysOfFullCache(t *testing.T) {
 	withFullCache(t, 0, 4<<10, func(t *testing.T, c *fullCache) {
 		c.takeFreeSpace()
 		for first := range 7 { // spread the deletes over all segments

@@ -16,6 +16,9 @@ const (
 	MinDeadBytesWhenFull = 1 << 20
 	// copyOverhead is about how many bytes a copy adds to a record, for the original's location and time.
 	copyOverhead = 16
+	// minCopyMargin is the least space that deletes leave beyond a copy's size. It covers batch headers and partly used disk blocks,
+	// which do not shrink with the copy.
+	minCopyMargin = 32 << 10
 	// trimDelay is the time within which a compacted segment's space normally returns. Until then the next copy may not fit.
 	trimDelay = 3 * time.Second
 )
@@ -66,7 +69,7 @@ func (r *Leader) starvesCompaction(bytes int64) bool {
 		return false
 	}
 	peak := r.peakCopyBytes()
-	if r.disk.urgentDead = 0; d.Check(batch.Compacting, peak+peak/4+bytes) == nil {
+	if r.disk.urgentDead = 0; d.Check(batch.Compacting, peak+max(peak/4, minCopyMargin)+bytes) == nil {
 		return false
 	}
 	r.disk.urgentDead = uint64(peak/8 + 1) // compact before half of the margin is gone
