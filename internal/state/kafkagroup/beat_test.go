@@ -72,7 +72,7 @@ func TestPartitionIsGrantedOnlyAfterItsRelease(t *testing.T) {
 	b := f.beater("b").gets("2")
 	old := a.gets("1 [0 1]").Caller
 	f.failOver()
-	b.gets("2")
+	b.gets("2").gets("2")
 	f.expect(f.Commit(f.now, old, Stamp{}, at(1)), nil)
 	a.gets("2 [0 1]")
 	f.expectPhase(Reconciling, 2)
