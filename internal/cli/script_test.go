@@ -61,6 +61,7 @@ func TestScripts(t *testing.T) {
 			e.Setenv("LONG", strings.Repeat("x", 5000))
 			e.Setenv("QUIRE_ADDR", "127.0.0.1:1")
 			e.Setenv("RELEASED_CLIENT", releasedClient)
+			e.Setenv("ACTIVE_MUTANT", os.Getenv("ACTIVE_MUTANT")) // set by repolint's TestMutantsAreKilled
 			e.Values[processKey{}] = &processes{}
 			return nil
 		},

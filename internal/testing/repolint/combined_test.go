@@ -18,7 +18,7 @@ import (
 )
 
 // activeVariable is the environment variable that turns on one mutant of a combination.
-const activeVariable = "QUIRE_ACTIVE_MUTANT"
+const activeVariable = "ACTIVE_MUTANT"
 
 // A combination puts many mutants into one build, because compiling a mutant takes much longer than killing it.
 // A mutated function starts with a branch for each of its mutants, which runs that mutant's body instead.
