@@ -75,15 +75,22 @@ func killWithTest(t *testing.T, b *build, p proof) {
 			t.Fatalf("%s fails even without a mutant:\n%s", p.test, out)
 		}
 	}
-	args := []string{"-test.count=5"} // whether a test hits the bug can depend on scheduling; the first failure ends the run
+	var args []string
 	if repository(t).importedByTests(p.pkg, "pgregory.net/rapid") {
 		// Run enough checks to make a rare failure reliable. The counterexample is not needed, so skip
 		// shrinking.
 		args = append(args, "-rapid.checks=5000", "-rapid.shrinktime=0s", "-rapid.nofailfile")
 	}
-	out, failed := runProof(t, b, p, []string{activeVariable + "=" + p.mutant, "QUIRE_LONG=1"}, args...)
-	if !failed {
-		t.Errorf("%s still passes with the mutant %s:\n%s", p.test, p.mutant, out)
+	// Whether a test hits the bug can depend on scheduling. A hang counts as a failure, so each attempt needs its own timeout.
+	const attempts = 5
+	for attempt := 1; ; attempt++ {
+		out, failed := runProof(t, b, p, []string{activeVariable + "=" + p.mutant, "QUIRE_LONG=1"}, args...)
+		if failed {
+			return
+		}
+		if attempt == attempts {
+			t.Fatalf("%s still passes with the mutant %s:\n%s", p.test, p.mutant, out)
+		}
 	}
 }
 
