@@ -88,6 +88,7 @@ func (w *world) eachStored(visit func(where string, data []byte)) {
 		}
 		disk := m.fs.Clone()
 		for _, file := range disk.Files() {
+			w.scheduler.instantLocks = 0 // reading a large disk in one instant is no busy loop
 			f, err := disk.Open(file.Path)
 			w.must(err)
 			data, err := io.ReadAll(f)
