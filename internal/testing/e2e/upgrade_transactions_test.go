@@ -76,6 +76,7 @@ type shippingLoad struct {
 	cl *client.Client
 
 	rounds   int
+	tiered   int // the number of records in the tiered topic
 	produced atomic.Int64
 	// stopProducer waits for the last job to be acknowledged.
 	stopProducer func()
@@ -144,22 +145,43 @@ func (w *shippingLoad) values(cl *client.Client, topic string) (values []string)
 	return values
 }
 
+// moveSegmentToBucket appends to the tiered topic, and waits until a segment of the new records is only in the bucket.
+func (w *shippingLoad) moveSegmentToBucket() {
+	ctx, first := w.t.Context(), w.tiered
+	newSegments := func() (sealed int, released bool) {
+		d, err := w.cl.Admin().DescribeTopic(ctx, "tiered")
+		if err != nil {
+			return 0, false
+		}
+		for _, s := range d.Ranges[0].Segments {
+			if s.Sealed && int(s.Start) >= first && s.End > s.Start {
+				sealed, released = sealed+1, released || s.Released
+			}
+		}
+		return sealed, released
+	}
+	// The newest sealed segment stays on the nodes. One record fills a segment, but more can join it before it is sealed.
+	eventually(w.t, "two sealed segments of this round", func() bool {
+		_, err := w.cl.Produce(ctx, "tiered", record.Record{Value: fmt.Appendf(nil, "%70000d", w.rounds)})
+		w.must(err)
+		w.tiered++
+		sealed, _ := newSegments()
+		return sealed >= 2
+	})
+	eventually(w.t, "a segment of this round that is only in the bucket", func() bool {
+		_, released := newSegments()
+		return released
+	})
+}
+
 // round moves another segment to the bucket, trims and reads through every node, and waits for more transactions.
 func (w *shippingLoad) round() {
 	t, ctx, shipped := w.t, w.t.Context(), len(w.values(w.cl, "shipped"))
 	w.rounds++
-	for range 3 {
-		_, err := w.cl.Produce(ctx, "tiered", record.Record{Value: fmt.Appendf(nil, "%70000d", w.rounds)})
-		w.must(err)
-	}
-	eventually(t, "a segment of this round that is only in the bucket", func() bool {
-		d, err := w.cl.Admin().DescribeTopic(ctx, "tiered")
-		first := 3 * (w.rounds - 1)
-		return err == nil && len(d.Ranges[0].Segments) > first && d.Ranges[0].Segments[first].Released
-	})
+	w.moveSegmentToBucket()
 	for i, m := range w.c.nodes {
 		one := w.c.dial(m)
-		if got := w.values(one, "tiered"); len(got) != 3*w.rounds || !slices.IsSorted(got) {
+		if got := w.values(one, "tiered"); len(got) != w.tiered || !slices.IsSorted(got) {
 			t.Errorf("round %d: %s reads the tiered records %v", w.rounds, m.name, got)
 		}
 		if w.rounds > 1 || i > 0 { // the previous node has trimmed all but one record
