@@ -125,7 +125,8 @@ func TestClusterGrowsFromOneNodeToThree(t *testing.T) {
 	l.awaitProgress()
 	c.add(2)
 	c.status("a topic that is not redundant yet", func(s *client.ClusterStatus) bool {
-		return allAlive(3)(s) && s.UnhealthyTopics == 1 && s.Unhealthy[0].UnderReplicated == 1 && s.Unhealthy[0].CopiesWanted == 3
+		// The segment with one copy may be open, or already sealed because the leader has noticed the new nodes.
+		return allAlive(3)(s) && s.UnhealthyTopics == 1 && s.Unhealthy[0].Copies == 1 && s.Unhealthy[0].CopiesWanted == 3
 	})
 	cl := c.dial()
 	if err := cl.Admin().ReassignTopic(t.Context(), "t"); err != nil {
