@@ -201,12 +201,12 @@ func openError(dir string, err error) error {
 func (s *Store) open() error {
 	s.ballast.detect()
 	s.reserve.detect()
-	if err := s.loadIdentity(); err != nil {
-		return err
-	}
 	// A killed process may have left directory entries only in the page cache. Make them durable before relying
 	// on them.
 	if err := syncDir(s.fs, s.dir); err != nil {
+		return err
+	}
+	if err := s.loadIdentity(); err != nil {
 		return err
 	}
 	names, err := s.journalNames()

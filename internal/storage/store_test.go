@@ -298,3 +298,33 @@ func TestRepeatedCloseReturnsFailure(t *testing.T) {
 		}
 	}
 }
+
+// The first start is killed at each of its steps, and the second loses power at each of its own.
+func TestOpenSurvivesKillAndPowerCutWhileCreatingStore(t *testing.T) {
+	openUntil := func(disk *faultfs.FS, step int64) error {
+		disk.CrashAt(step)
+		s, err := Open(disk, "d", Config{JournalFileBytes: 1 << 20, BallastReserve: -1, MinFreeBytes: -1})
+		if err == nil {
+			disk.Freeze()
+			_ = s.Close()
+		}
+		return err
+	}
+	for kill := int64(0); ; kill++ {
+		first := faultfs.New(faultfs.Config{})
+		if openUntil(first, kill) == nil {
+			return
+		}
+		for cut := int64(0); ; cut++ {
+			second := first.Clone()
+			if openUntil(second, cut) == nil {
+				break
+			}
+			for seed := range uint64(8) {
+				if err := openUntil(second.Crash(faultfs.CrashOptions{Seed: seed, Survive: 50}), -1); err != nil {
+					t.Fatalf("kill at step %d, power cut at step %d, seed %d: %v", kill, cut, seed, err)
+				}
+			}
+		}
+	}
+}
