@@ -61,7 +61,7 @@ func (l *link) avoid(ctx context.Context, g *dialedConn) *dialedConn {
 	others := slices.DeleteFunc(l.known(), func(addr string) bool { return addr == g.addr || addr == g.hello.Brokers.Self })
 	ctx, cancel := context.WithTimeout(ctx, advertisedDialTimeout)
 	defer cancel()
-	other, _, err := l.dialFirst(ctx, others)
+	other, err := l.dialOther(ctx, others, g.hello.Brokers.Self)
 	if err != nil {
 		return g
 	}
@@ -70,6 +70,19 @@ func (l *link) avoid(ctx context.Context, g *dialedConn) *dialedConn {
 	}
 	_ = other.nc.Close()
 	return g
+}
+
+// dialOther is like dialFirst, but skips the degraded broker that advertises the address suspect. Any address may turn out to
+// lead to that broker, such as a DNS name or a port forward.
+func (l *link) dialOther(ctx context.Context, addrs []string, suspect string) (*dialedConn, error) {
+	for {
+		g, _, err := l.dialFirst(ctx, addrs)
+		if err != nil || !g.degraded() || suspect == "" || g.hello.Brokers.Self != suspect {
+			return g, err
+		}
+		_ = g.nc.Close()
+		addrs = slices.DeleteFunc(slices.Clone(addrs), func(addr string) bool { return addr == g.addr })
+	}
 }
 
 // dialFirst dials addrs with staggered starts. It returns the first connection to complete its handshake, and

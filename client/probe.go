@@ -43,7 +43,7 @@ func (l *link) probe(cn *conn) {
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, probeTimeout)
 	defer cancel()
-	g, _, err := l.dialFirst(ctx, others)
+	g, err := l.dialOther(ctx, others, cn.addrs[1])
 	if err != nil {
 		return
 	}

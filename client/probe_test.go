@@ -87,6 +87,36 @@ func TestPartitionedBrokerTriggersFailover(t *testing.T) {
 	})
 }
 
+func TestClientLeavesDegradedBrokerThatHasTwoAddresses(t *testing.T) {
+	for _, degradedAtDial := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newNetwork(t)
+			n.hello.Brokers = clusterOf("a:1", "alias:1", "b:2")
+			n.hello.Brokers.Degraded = degradedAtDial
+			read := reads(t, n.client())
+			p := n.accept()
+			if !degradedAtDial {
+				p.fetch()
+				n.hello.Brokers.Degraded = true
+				p.send(wire.TypeBrokers, 0, n.hello.Brokers)
+			}
+			alias := n.accept()
+			if f, err := alias.r.Next(); err == nil {
+				t.Fatalf("the client sent %v to the same broker", f.Type)
+			}
+			if synctest.Wait(); len(n.dials) == 0 {
+				t.Fatal("the client did not try the next address")
+			}
+			n.hello.Brokers = clusterOf("b:2", "a:1")
+			other := n.accept()
+			if !degradedAtDial {
+				other.serveProbe(true, false)
+			}
+			other.serveRead(read)
+		})
+	}
+}
+
 // A broker that is merely slow is kept, and probes become less frequent.
 func TestSlowBrokerIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
