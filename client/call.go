@@ -161,7 +161,7 @@ func (c *Client) attempt(ctx context.Context, call *call, main *conn) ([]byte, e
 func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
 	if err := cn.require(call.traits.Feature); err != nil {
 		if call.traits.FeatureName != "" {
-			err = status.New(status.NotSupported, "broker at %s is too old to support %s: upgrade it", cn.addrs[0], call.traits.FeatureName)
+			err = status.New(status.NotSupported, "broker at %s is too old to support %s: upgrade it", cn.dialedAddr(), call.traits.FeatureName)
 		}
 		return nil, err
 	}

@@ -13,7 +13,7 @@ func (cn *conn) require(f feature.Feature) error {
 	if cn.level.Has(f) {
 		return nil
 	}
-	return status.New(status.NotSupported, "broker at %s is too old to support this request: upgrade it", cn.addrs[0])
+	return status.New(status.NotSupported, "broker at %s is too old to support this request: upgrade it", cn.dialedAddr())
 }
 
 // featureOfRecords returns the feature that the records require. A broker of the first release does not

@@ -132,6 +132,9 @@ func newConn(g *dialedConn, l *link) *conn {
 	return cn
 }
 
+func (cn *conn) dialedAddr() string     { return cn.addrs[0] }
+func (cn *conn) advertisedAddr() string { return cn.addrs[1] }
+
 // run serves the connection until it fails or ctx is done.
 func (cn *conn) run(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { cn.end(closedError("client")) })

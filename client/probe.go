@@ -43,7 +43,7 @@ func (l *link) probe(cn *conn) {
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, probeTimeout)
 	defer cancel()
-	g, err := l.dialOther(ctx, others, cn.addrs[1])
+	g, err := l.dialOther(ctx, others, cn.advertisedAddr())
 	if err != nil {
 		return
 	}
@@ -52,9 +52,14 @@ func (l *link) probe(cn *conn) {
 		return
 	}
 	if other.reportsDead(ctx, cn) && l.replace(cn, other) {
-		cn.end(&abandonedError{status.New(status.Unavailable, "the cluster reports the broker at %s as down", cn.addrs[0])})
-	} else {
-		other.end(closedError("probe connection"))
+		cn.end(&abandonedError{status.New(status.Unavailable, "the cluster reports the broker at %s as down", cn.dialedAddr())})
+		return
+	}
+	other.end(closedError("probe connection"))
+	if ctx.Err() != nil { // that broker may be cut off too, so the next probe asks another
+		l.mu.Lock()
+		l.addrs.deprioritize(other.addrs)
+		l.mu.Unlock()
 	}
 }
 

@@ -117,6 +117,43 @@ func TestClientLeavesDegradedBrokerThatHasTwoAddresses(t *testing.T) {
 	}
 }
 
+// Two of five brokers can be cut off together, and then neither can report on the other.
+func TestProbeMovesOnFromBrokerWithoutLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNetwork(t)
+		dialed := make(chan string, 8)
+		n.refuse = func(addr string) error {
+			dialed <- addr
+			return nil
+		}
+		n.hello.Pings = true
+		n.hello.Brokers = clusterOf("a:1", "b:2", "c:3")
+		read := reads(t, n.client())
+		p := n.accept()
+		<-dialed
+		p.fetch()
+		p.pongs()
+
+		first := <-dialed
+		n.hello.Pings = false
+		n.hello.Brokers.Self = first
+		neighbour := n.accept()
+		neighbour.lenient = true
+		for f, err := neighbour.r.Next(); err == nil; f, err = neighbour.r.Next() {
+			neighbour.send(wire.TypeClusterStatusResponse, f.ID, &quirev1.ClusterStatusResponse{Led: false})
+		}
+
+		second := <-dialed
+		if second == first {
+			t.Fatalf("the client asked %s again", first)
+		}
+		n.hello.Brokers.Self = second
+		other := n.accept()
+		other.serveProbe(true, false)
+		other.serveRead(read)
+	})
+}
+
 // A broker that is merely slow is kept, and probes become less frequent.
 func TestSlowBrokerIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

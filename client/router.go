@@ -179,7 +179,7 @@ func (r *router) probe(cn *conn) {
 	ctx, cancel := context.WithTimeout(r.main.ctx, probeTimeout)
 	defer cancel()
 	if main.reportsDead(ctx, cn) {
-		cn.end(status.New(status.Unavailable, "the cluster reports the broker at %s as down", cn.addrs[0]))
+		cn.end(status.New(status.Unavailable, "the cluster reports the broker at %s as down", cn.dialedAddr()))
 	}
 }
 
