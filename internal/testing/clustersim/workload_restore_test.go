@@ -172,8 +172,9 @@ func (w *world) withRestored(from *archive.Repository, name string, f func(conte
 func (w *world) restore(from *archive.Repository, name string) *faultfs.FS {
 	w.logf("restoring %s from %v", name, from)
 	disk := newDisk()
-	takeTime := func(_, _ uint64) { time.Sleep(time.Microsecond) } // or a large restore looks like a busy loop
-	_, err := from.Restore(w.ctx, archive.Target{FS: disk, Path: "d", Backup: name, Download: true, Progress: takeTime})
+	// Copying and syncing take time, or a large restore would look like a busy loop.
+	takeTime := func(_, _ uint64) { time.Sleep(time.Microsecond) }
+	_, err := from.Restore(w.ctx, archive.Target{FS: slowSyncs(disk, func() {}), Path: "d", Backup: name, Download: true, Progress: takeTime})
 	w.must(err)
 	return disk
 }
