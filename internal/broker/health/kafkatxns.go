@@ -41,6 +41,22 @@ func ParseKafkaTxnReference(text string) (t kafkatxn.Txn, err error) {
 	return t, nil
 }
 
+// SyncCatalog waits briefly for the local catalog, which may lack the first transaction of a topic or of the cluster.
+func (rp *Reporter) SyncCatalog(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	_ = rp.cfg.Control.Barrier(ctx) // without a leader, operators still get what this node knows
+}
+
+// HadKafkaTxns reports whether the local catalog shows that a topic has ever had a transaction.
+func (rp *Reporter) HadKafkaTxns(id ident.TopicID) (had bool) {
+	rp.cfg.Control.View(func(c *catalog.Catalog) {
+		t, ok := c.Topic(id)
+		had = ok && t.KafkaTxns
+	})
+	return had
+}
+
 // UnfinishedKafkaTxns returns the unfinished Kafka transactions of all tenants, oldest first, without the figures that
 // MeasureKafkaTxns adds. If their entries cannot be read and fallback is not nil, it returns those that are open in that topic.
 func (rp *Reporter) UnfinishedKafkaTxns(ctx context.Context, fallback *catalog.Topic) (list []*quirev1.KafkaTransaction, err error) {

@@ -29,28 +29,29 @@ type PartitionTxns struct {
 
 // OpenTxns asks the partition's leader for its open transactions, unless the topic has never had one.
 func (p Partition) OpenTxns(ctx context.Context) (PartitionTxns, error) {
-	if p.active().view.used() {
-		return p.describeTxns(ctx, false)
-	}
-	_, end := p.Bounds()
-	return PartitionTxns{Topic: p.r.t.id, Name: p.r.t.name, Partition: p.Number(), End: end, Stable: end}, nil
+	return p.describeTxns(ctx, false)
 }
 
 // TxnProducers is like OpenTxns, but also lists the producers whose transaction has recently ended. Producers without transactions are
 // missing, because the log has only a hash of their IDs.
 func (p Partition) TxnProducers(ctx context.Context) (PartitionTxns, error) {
+	return p.describeTxns(ctx, true)
+}
+
+func (p Partition) describeTxns(ctx context.Context, ended bool) (PartitionTxns, error) {
 	if t := p.r.t; !p.active().view.used() { // the first transaction may just have begun
 		if err := t.barrier(ctx); err != nil {
 			return PartitionTxns{}, err
 		}
 		if t.Refresh(); !t.Info().KafkaTxns {
-			return p.OpenTxns(ctx)
+			_, end := p.Bounds()
+			return PartitionTxns{Topic: t.id, Name: t.name, Partition: p.Number(), End: end, Stable: end}, nil
 		}
 	}
-	return p.describeTxns(ctx, true)
+	return p.askLeaderForTxns(ctx, ended)
 }
 
-func (p Partition) describeTxns(ctx context.Context, ended bool) (d PartitionTxns, err error) {
+func (p Partition) askLeaderForTxns(ctx context.Context, ended bool) (d PartitionTxns, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, LeaderReadTimeout, leader.ErrNoLeader)
 	defer cancel()
 	t, r := p.r.t, p.active()

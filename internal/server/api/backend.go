@@ -140,6 +140,8 @@ type TopicBackend interface {
 type HealthBackend interface {
 	ClusterStatus(ctx context.Context) (ClusterStatus, error)
 	DescribeTopic(ctx context.Context, name string) (TopicDescription, error)
+	SyncCatalog(ctx context.Context)
+	HadKafkaTxns(id ident.TopicID) bool
 	UnfinishedKafkaTxns(ctx context.Context, fallback *catalog.Topic) ([]*quirev1.KafkaTransaction, error)
 	MeasureKafkaTxns(ctx context.Context, list []*quirev1.KafkaTransaction)
 	Shortages() (disk, keyMemory bool)

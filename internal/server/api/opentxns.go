@@ -45,7 +45,8 @@ func (a Admin) KafkaTransactions(ctx context.Context, m *quirev1.KafkaTransactio
 	}
 	res := &quirev1.KafkaTransactionsResponse{}
 	var list []*quirev1.KafkaTransaction
-	if q.topic == nil || q.topic.KafkaTxns || m.Group != "" {
+	a.s.backend.Health.SyncCatalog(ctx)
+	if q.topic == nil || a.s.backend.Health.HadKafkaTxns(q.topic.ID) || m.Group != "" {
 		if list, err = a.s.backend.Health.UnfinishedKafkaTxns(ctx, q.topic); err != nil {
 			return nil, err
 		}
@@ -208,6 +209,7 @@ func (s *Session) findTxnToAbort(ctx context.Context, reference string) (*quirev
 	if s.login.Scope != nil || !s.who.AllowsSome(acl.Manage) {
 		return nil, denied
 	}
+	s.backend.Health.SyncCatalog(ctx)
 	list, err := s.backend.Health.UnfinishedKafkaTxns(ctx, nil)
 	if err != nil {
 		return nil, err
