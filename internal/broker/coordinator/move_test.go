@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -248,6 +249,36 @@ func TestMovedQueueIsMeasuredHeldAndDeleted(t *testing.T) {
 		hosted, _ := host.Get(t.Context(), statestore.HostedKey(key))
 		if entry, _ = directory.Get(t.Context(), key); entry.Found || hosted.Found {
 			t.Errorf("after the topic's deletion: directory entry = %v, hosted state = %v", entry.Found, hosted.Found)
+		}
+	})
+}
+
+// The directory's leader sweeps. It has last seen the queue in store 1, and no client's request tells it otherwise.
+func TestErasureFindsQueueThatHasMoved(t *testing.T) {
+	withMovingQueue(t, func(t *testing.T, c *cluster, leased *quirev1.QueueRecord) {
+		sweeper := c.nodes[0].Load().coordinator
+		c.mustMove(1, 2)
+		c.failWith("secret", 0, leased)
+		c.trimBefore(logreader.Start{Kind: logreader.StartTime, Time: c.Now()})
+		if swept, err := sweeper.SweepDeleted(t.Context()); !swept || err != nil {
+			t.Fatalf("SweepDeleted = %t, %v", swept, err)
+		}
+		for key, value := range c.snapshot()[2] {
+			if bytes.Contains(value, []byte("secret")) {
+				t.Errorf("%q still has the error of the trimmed job", key)
+			}
+		}
+	})
+}
+
+func TestEveryNodeCountsLeasesOfQueueThatHasMoved(t *testing.T) {
+	withMovingQueue(t, func(t *testing.T, c *cluster, _ *quirev1.QueueRecord) {
+		c.mustMove(1, 2)
+		for i := range c.nodes {
+			via := &session{t: t, host: c.host, Coordinator: c.nodes[i].Load().coordinator}
+			if counts := via.listed(true).Counts; counts.GetLeased() != 1 || counts.GetReady() != 0 {
+				t.Errorf("node %d lists %v, want one leased job", i, counts)
+			}
 		}
 	})
 }

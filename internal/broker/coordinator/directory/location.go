@@ -11,7 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// LookUp reads the directory entry of a group or queue, and the value that it points to.
+// LookUp reads the directory entry of a group or queue, and the value that it points to. It updates the hint, so that
+// the caller can go on to ask the coordinator.
 func (d *Directory) LookUp(ctx context.Context, key []byte) (ownership.Location, error) {
 	entry, err := d.Read(ctx, 0, key)
 	if err != nil {
@@ -21,7 +22,15 @@ func (d *Directory) LookUp(ctx context.Context, key []byte) (ownership.Location,
 }
 
 // Follow is like LookUp, for a directory entry that the caller has read.
-func (d *Directory) Follow(ctx context.Context, key []byte, entry ownership.Stored) (l ownership.Location, err error) {
+func (d *Directory) Follow(ctx context.Context, key []byte, entry ownership.Stored) (ownership.Location, error) {
+	l, err := d.follow(ctx, key, entry)
+	if err == nil {
+		d.rememberEntry(key, &l.Entry)
+	}
+	return l, err
+}
+
+func (d *Directory) follow(ctx context.Context, key []byte, entry ownership.Stored) (l ownership.Location, err error) {
 	for l.Entry = entry; l.Entry.Role == ownership.Pointer; l = (ownership.Location{Entry: entry}) {
 		if l.Hosted, err = d.Read(ctx, l.Entry.Store, statestore.HostedKey(key)); err != nil || l.Arrived() || len(l.Entry.State) > 0 {
 			return l, err
@@ -90,7 +99,6 @@ func (d *Directory) Settle(ctx context.Context, key []byte) (ownership.Location,
 		}
 		switch pending, err := d.finishTransition(ctx, key, &l); {
 		case !pending:
-			d.rememberEntry(key, &l.Entry)
 			return l, nil
 		case err != nil && !errors.Is(err, statestore.ErrDeposed):
 			// The caller's request has had no effect and can be retried, even if this write's outcome is unknown.
