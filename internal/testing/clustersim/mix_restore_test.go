@@ -57,7 +57,7 @@ func (m *mix) backUpAndRestore() {
 	}
 	w.finalChecks = append(w.finalChecks, func() {
 		if last.name == "" {
-			w.eventually("backup", create)
+			w.completeBackup(create)
 		}
 		switch {
 		case m.has("restore-topic"):

@@ -98,7 +98,7 @@ func attemptsWorkload(w *world) {
 		}
 	})
 	w.finalChecks = append(w.finalChecks, func() {
-		w.eventually("backup", create)
+		w.completeBackup(create)
 		m.checkPostponed(m.checkOutcomes(w.admin))
 		w.withRestored(dir.Repository, pick(backups...), func(working context.Context, c *client.Client) {
 			w.background.Go(func() {

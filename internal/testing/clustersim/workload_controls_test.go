@@ -68,7 +68,7 @@ func controlsWorkload(w *world) {
 		}
 	})
 	w.finalChecks = append(w.finalChecks, func() {
-		w.eventually("backup", create)
+		w.completeBackup(create)
 		kept.finish(w.admin, kept.canceled)
 		purged.finish(w.admin, purged.canceled)
 		name := pick(namesOf(canceledBefore)...)

@@ -67,7 +67,7 @@ func restoreWorkload(w *world) {
 	}
 	site := w.follow(followed)
 	w.finalChecks = append(w.finalChecks, func() {
-		w.eventually("backup", create)
+		w.completeBackup(create)
 		names := namesOf(ackedBefore)
 		for _, name := range slices.Compact([]string{pick(names[:min(4, len(names))]...), pick(names...)}) {
 			s.checkCopy(w.restore(dir.Repository, name), name, ackedBefore[name])
@@ -80,6 +80,16 @@ func restoreWorkload(w *world) {
 			s.checkCopy(disk, name, ackedBefore[name])
 		}
 		s.checkRecovery(ready)
+	})
+}
+
+// completeBackup is like eventually, but does not interrupt a backup after a minute. Each attempt takes a round trip for
+// every segment that no finished backup has, and a run can leave thousands of them on a slow network.
+func (w *world) completeBackup(create func(context.Context) error) {
+	w.eventually("backup", func(context.Context) error {
+		ctx, cancel := context.WithTimeout(w.ctx, 2*eventualTimeout)
+		defer cancel()
+		return create(ctx)
 	})
 }
 
