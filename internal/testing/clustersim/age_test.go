@@ -93,7 +93,9 @@ func (w *world) reclaimAll() {
 			w.must(err)
 		}
 	}
-	time.Sleep(time.Minute)
+	// The bucket takes longest, 150 s in all: the retention of the last records, and two sweeps a minute apart. The first starts
+	// their grace period.
+	time.Sleep(2 * time.Minute)
 }
 
 // measureMemory adds the broker's own accounts of its memory, and the number of its time series.

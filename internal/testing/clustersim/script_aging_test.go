@@ -36,7 +36,6 @@ var noise = map[string]int{
 	"heap":          512 << 10, // buffers grow to their largest use so far, and a side store is created on first use
 	"files":         9,         // the log of promises and an empty segment get their files with their first write
 	"topic-bytes":   32 << 10,  // the copy that a moved group leaves behind is kept for two hours of elapsed time
-	"objects":       1,         // the last one may be in its grace period
 	"promise-bytes": 2 << 10,   // written only once a range has changed leaders, as a side store does to follow its state store
 	"catalog-bytes": 1 << 10,
 	// A node's Raft log takes up to twice the size of its snapshot, which includes the IDs of the last 4,096 commands.
