@@ -73,7 +73,8 @@ install_prerequisites() {
 }
 
 # run_tests ARGUMENT... runs go test without its cache. It also fails if -run selects no test of a package, so that
-# renaming a test cannot silently remove a check. The tests time out, with a stack trace, just before the stage does.
+# renaming a test cannot silently remove a check. The tests time out, with a stack trace, just before the stage does. Go counts
+# that time for each package, so a stage with several slow packages passes a shorter -timeout.
 run_tests() {
 	go test -count=1 -timeout "$((stage_seconds - SECONDS - 60))s" "$@" 2>&1 | tee "$scratch/tests.log"
 	! grep -q '^ok.*no tests to run' "$scratch/tests.log" || fail "no test matches: go test $*"
@@ -130,24 +131,35 @@ enter_stage() {
 # terminal's Ctrl-C does not reach, so the signal is forwarded. env undoes the shell's ignoring of SIGINT in
 # background jobs, since some tests send it.
 await_stage() {
-	env --default-signal=INT,QUIT timeout --verbose --kill-after=10 "${stage_limits[$1]}m" bash "$script" --enter "$1" 2>&1 &
+	env --default-signal=INT,QUIT timeout --verbose --kill-after=10 "${stage_limits[$1]}m" bash "$script" --enter "$1" > >(tee "$logs/$1") 2>&1 &
 	trap 'kill $! 2>/dev/null; exit 130' INT TERM
 	wait $!
+}
+
+# repeat_failure NAME prints a stage's first failures and its last lines, since a CI server may keep only the end of the output.
+repeat_failure() {
+	echo "=== from the output of $1:"
+	{
+		grep -aE -m4 -A4 '^ *(--- FAIL|FAIL|not ok|panic:|fatal error:)' "$logs/$1" || true
+		echo ...
+		tail -10 "$logs/$1"
+	} | cut -c1-200
 }
 
 # run_stages NAME... runs all the stages, even after a failure, and ends with a summary.
 run_stages() {
 	local name result wall user system summary=() failed=() TIMEFORMAT='%0R %0U %0S'
-	timing=$(mktemp)
-	trap 'rm -f "$timing"' EXIT
+	logs=$(mktemp -d)
+	trap 'rm -rf "$logs"' EXIT
 	for name in "$@"; do
 		echo "=== $name: ${stage_descriptions[$name]}"
 		result=ok
-		{ time await_stage "$name"; } 2>"$timing" || result=FAILED failed+=("$name")
-		read -r wall user system < <(tail -1 "$timing")
+		{ time await_stage "$name"; } 2>"$logs/timing" || result=FAILED failed+=("$name")
+		read -r wall user system < <(tail -1 "$logs/timing")
 		summary+=("$(printf '%-11s %-6s %5d s wall %5d s CPU' "$name" "$result" "$wall" $((user + system)))")
 		echo "=== ${summary[-1]}"
 	done
+	for name in "${failed[@]}"; do repeat_failure "$name"; done
 	echo "=== finished in $((SECONDS / 60)) min $((SECONDS % 60)) s"
 	printf '    %s\n' "${summary[@]}"
 	((${#failed[@]} == 0)) || fail "=== FAILED; repeat with: ${QUIRE_SEED:+QUIRE_SEED=$QUIRE_SEED }$script ${failed[*]}"
