@@ -206,57 +206,6 @@ var ordinaryWrites = []string{
 	"delete redriven job", "put page", "delete page",
 }
 
-func TestLateWritesChangeNothingAfterRedriveAndMove(t *testing.T) {
-	withDelayedWrites(t, func(c *cluster, w *worker, late *lateWrites) {
-		ids := w.exercise()
-		late.arrive("after a redrive", ordinaryWrites...)
-		for _, store := range []int{2, 0} {
-			eventually(c.t, "the move", func() bool { return c.move(uint32(store)) == nil })
-			w.catchUp()
-			c.awaitLettersIn(statestore.SideStore(store))
-			late.arrive(fmt.Sprint("after a move to store ", store), statestore.SideStore(2)+": put letter", "delete moved letter")
-		}
-		late.arriveInAnHour("after two moves")
-		w.wantLetters(ids)
-		w.ackAll()
-	})
-}
-
-func TestLateWritesChangeNothingAfterDeletion(t *testing.T) {
-	withDelayedWrites(t, func(c *cluster, w *worker, late *lateWrites) {
-		w.exercise()
-		c.deleteQueue()
-		late.arriveInAnHour("after the deletion", append(ordinaryWrites, "delete value of letter")...)
-		c.wantNoRecords("after the deletion")
-
-		w = newWorker(c) // the new queue reads the same records, and so has the same keys
-		w.process(slices.Concat(oneEach('a', "1"), oneEach('a', "2"), oneEach('a', "3"), []string{"later"}),
-			func(r *quirev1.QueueRecord) bool { return w.settle(reject, r) })
-		w.catchUp()
-		late.arrive("beside a new queue")
-	})
-}
-
-func TestLateWritesOfShardsChangeNothingAfterTopicIsDeleted(t *testing.T) {
-	withDelayedWrites(t, func(c *cluster, w *worker, late *lateWrites) {
-		w.shardQueue()
-		w.exercise()
-		c.produceDelayed(24*time.Hour, oneEach('a', "4")...)
-		for range 10 {
-			c.want(w.claim())
-		}
-		if err := c.Topics.Admin().DeleteTopic(c.t.Context(), "t"); err != nil {
-			c.t.Fatal(err)
-		}
-		for sweeps := 0; sweeps < 20 && len(c.contents(statestore.Readers)) > 0; sweeps++ {
-			pass(time.Minute) // a crash ends a sweep
-		}
-		late.arriveInAnHour("after the deletion", append(ordinaryWrites, statestore.SideStore(1)+": put page", statestore.SideStore(2)+": put page")...)
-		c.wantNoRecords("after the deletion")
-		c.awaitEmpty(statestore.StateTopics()[:clusterSize]...)
-	})
-}
-
 // The write is still in flight, so only the deletion can raise the fence.
 func TestDeletionStopsWriteInFlight(t *testing.T) {
 	withCluster(t, func(_ *testing.T, c *cluster) {

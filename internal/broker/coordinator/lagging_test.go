@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // One record of a key is leased and thousands are queued after it. Other keys are still delivered, the key's
@@ -97,48 +96,6 @@ func TestLaggingKeyDoesNotStarveOtherKeys(t *testing.T) {
 		}
 	}
 	t.Error("other key was not delivered within the first half of the backlog")
-}
-
-// Offsets do not show how many records of a lagging key lie in ranges that were split or merged in the meantime.
-// The depth must include them nevertheless.
-func TestDepthIncludesKeyBacklogAcrossSplitsAndMerges(t *testing.T) {
-	d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaxLine: 4})
-	d.create("t")
-	d.set("order", "key")
-	left := uint64(0)
-	ackOne := func() {
-		t.Helper()
-		d.settle(ack, d.await(1)...)
-		left--
-		if depth := d.describe().Depth; depth != left {
-			t.Fatalf("depth = %d, want %d", depth, left)
-		}
-		list, err := d.ListReaderLag(t.Context(), &quirev1.ListReaderLagRequest{}, func(string) bool { return true })
-		if err != nil || len(list.Readers) != 1 || list.Readers[0].Lag.GetRecords() != left {
-			t.Fatalf("ListReaderLag = %v, %v, want a lag of %d", list, err, left)
-		}
-	}
-	for round := range 6 {
-		for i := range 20 {
-			d.produce("t", fmt.Sprint("a", round, i), fmt.Sprint("b", round, i))
-			left += 2
-		}
-		var err error
-		if round%2 == 0 {
-			err = d.Topics.Admin().SplitTopic(t.Context(), "t", nil)
-		} else {
-			err = d.Topics.Admin().MergeTopic(t.Context(), "t")
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		for range 5 {
-			ackOne()
-		}
-	}
-	for left > 0 {
-		ackOne()
-	}
 }
 
 // A key backlog that is too large to be counted after a split is estimated.

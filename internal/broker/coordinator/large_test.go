@@ -4,17 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/quirelog/quire/internal/broker/statestore"
-	"github.com/quirelog/quire/internal/format/wire"
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/record"
 )
 
 // large returns n values of the given size, each with a distinct prefix.
@@ -76,54 +69,4 @@ func (d *session) gauge(name string) float64 {
 	}
 	d.t.Fatalf("metric %s not found", name)
 	return 0
-}
-
-// Records of the maximum size can be dead-lettered, redriven and delayed like any other.
-func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewMem()
-		d := open(t, fs)
-		if _, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"max-value-bytes": "8128KiB"}); err != nil {
-			t.Fatal(err)
-		}
-		value := strings.Repeat("x", record.MaxValueBound)
-		whole := func(r *quirev1.QueueRecord) bool { return string(r.Value) == value }
-		d.produce("t", value, "small")
-		for range 2 {
-			d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
-		}
-		var dead []*quirev1.DeadLetter
-		eventually(t, "two dead letters", func() bool { dead = d.dead(); return len(dead) == 2 })
-		d.later("t", value, 20*time.Minute)
-		d.want(d.claim(1, 0))
-		eventually(t, "one in the schedule", func() bool { return d.delayedAtRest() == 1 })
-		d.close()
-		d = openAt(t, fs, 25*time.Minute)
-		late := d.await(1)
-		if len(late) != 1 || !whole(late[0]) {
-			t.Fatalf("%d delayed records", len(late))
-		}
-		d.settle(ack, late...)
-		if dead = d.dead(); len(dead) != 2 || !whole(dead[0].Record) {
-			t.Fatalf("%d dead letters after a restart", len(dead))
-		}
-		redrive := &quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{dead[0].Id}, Redrive: true}
-		if res := ask[*quirev1.SettleDeadLettersResponse](d, wire.TypeSettleDeadLettersRequest, redrive); len(res.Unknown) > 0 {
-			t.Error("redrive of the large dead letter failed")
-		}
-		again := d.await(1)
-		if len(again) != 1 || !whole(again[0]) {
-			t.Fatalf("%d records are redriven", len(again))
-		}
-		d.settle(ack, again...)
-		for _, name := range []string{statestore.SideStore(0), statestore.Schedule} {
-			keys, err := d.StateStore(t.Context(), name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if left, err := keys.Scan(t.Context(), []byte{0xff}, nil, 10); err != nil || len(left.Items) > 0 {
-				t.Errorf("%s still stores %d values of acknowledged records, %v", name, len(left.Items), err)
-			}
-		}
-	})
 }

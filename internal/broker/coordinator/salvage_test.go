@@ -2,15 +2,12 @@ package coordinator_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/statestore"
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 // untilSalvaged exceeds the time for which a queue waits for a lost page.
@@ -36,54 +33,6 @@ func (d *session) deletePages(tables ...byte) {
 	}
 	if err != nil {
 		d.t.Fatal(err)
-	}
-}
-
-func TestJobsOfLostPagesAreRecoveredOrMissed(t *testing.T) {
-	const n = 1500
-	for name, c := range map[string]struct {
-		tables    []byte
-		retention string
-		missed    int
-	}{
-		"from the log":        {tables: []byte{pagesByDue}, retention: "1h"},
-		"after its retention": {tables: []byte{pagesByDue}, retention: "20s", missed: n},
-		"without the index":   {tables: []byte{pagesByDue, pagesByPlace}, retention: "1h", missed: n},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				fs := vfs.NewMem()
-				d := openWith(t, fs, 0, coordinator.Config{})
-				if _, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"retention-age": c.retention}); err != nil {
-					t.Fatal(err)
-				}
-				d.set("order", "key")
-				d.produceJobs(0, n, n, 0)
-				d.failAll(n, time.Minute)
-				d.readAll()
-				d.deletePages(c.tables...)
-				d.close()
-
-				d = openWith(t, fs, 0, coordinator.Config{})
-				pass(time.Minute)
-				if d.readAll(); d.describe().Holds.GetUnreadable() != n {
-					t.Fatalf("before the salvage: %v", d.describe())
-				}
-				pass(untilSalvaged)
-				seen := map[int]bool{}
-				d.each(n-c.missed, func(jobs []*quirev1.QueueRecord) {
-					for _, job := range jobs {
-						seen[jobNumber(job)] = true
-					}
-					d.settle(ack, jobs...)
-				})
-				d.readAll()
-				if q := d.describe(); len(seen) != n-c.missed || q.Missed != uint64(c.missed) || q.Depth != 0 || q.Holds.GetUnreadable() != 0 {
-					t.Errorf("%d distinct jobs were delivered: %v", len(seen), q)
-				}
-				d.wantNoPages()
-			})
-		})
 	}
 }
 

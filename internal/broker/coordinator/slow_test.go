@@ -5,6 +5,7 @@ package coordinator_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,7 +18,9 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -280,6 +283,197 @@ func TestTrimOfWaitingJobsReleasesTheirKeys(t *testing.T) {
 				if q := d.describe(); q.Depth != 0 || q.Missed != uint64(c.keys) {
 					t.Errorf("%v", q)
 				}
+			})
+		})
+	}
+}
+
+func TestLateWritesChangeNothingAfterRedriveAndMove(t *testing.T) {
+	withDelayedWrites(t, func(c *cluster, w *worker, late *lateWrites) {
+		ids := w.exercise()
+		late.arrive("after a redrive", ordinaryWrites...)
+		for _, store := range []int{2, 0} {
+			eventually(c.t, "the move", func() bool { return c.move(uint32(store)) == nil })
+			w.catchUp()
+			c.awaitLettersIn(statestore.SideStore(store))
+			late.arrive(fmt.Sprint("after a move to store ", store), statestore.SideStore(2)+": put letter", "delete moved letter")
+		}
+		late.arriveInAnHour("after two moves")
+		w.wantLetters(ids)
+		w.ackAll()
+	})
+}
+
+func TestLateWritesChangeNothingAfterDeletion(t *testing.T) {
+	withDelayedWrites(t, func(c *cluster, w *worker, late *lateWrites) {
+		w.exercise()
+		c.deleteQueue()
+		late.arriveInAnHour("after the deletion", append(ordinaryWrites, "delete value of letter")...)
+		c.wantNoRecords("after the deletion")
+
+		w = newWorker(c) // the new queue reads the same records, and so has the same keys
+		w.process(slices.Concat(oneEach('a', "1"), oneEach('a', "2"), oneEach('a', "3"), []string{"later"}),
+			func(r *quirev1.QueueRecord) bool { return w.settle(reject, r) })
+		w.catchUp()
+		late.arrive("beside a new queue")
+	})
+}
+
+func TestLateWritesOfShardsChangeNothingAfterTopicIsDeleted(t *testing.T) {
+	withDelayedWrites(t, func(c *cluster, w *worker, late *lateWrites) {
+		w.shardQueue()
+		w.exercise()
+		c.produceDelayed(24*time.Hour, oneEach('a', "4")...)
+		for range 10 {
+			c.want(w.claim())
+		}
+		if err := c.Topics.Admin().DeleteTopic(c.t.Context(), "t"); err != nil {
+			c.t.Fatal(err)
+		}
+		for sweeps := 0; sweeps < 20 && len(c.contents(statestore.Readers)) > 0; sweeps++ {
+			pass(time.Minute) // a crash ends a sweep
+		}
+		late.arriveInAnHour("after the deletion", append(ordinaryWrites, statestore.SideStore(1)+": put page", statestore.SideStore(2)+": put page")...)
+		c.wantNoRecords("after the deletion")
+		c.awaitEmpty(statestore.StateTopics()[:clusterSize]...)
+	})
+}
+
+// Offsets do not show how many records of a lagging key lie in ranges that were split or merged in the meantime.
+// The depth must include them nevertheless.
+func TestDepthIncludesKeyBacklogAcrossSplitsAndMerges(t *testing.T) {
+	d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaxLine: 4})
+	d.create("t")
+	d.set("order", "key")
+	left := uint64(0)
+	ackOne := func() {
+		t.Helper()
+		d.settle(ack, d.await(1)...)
+		left--
+		if depth := d.describe().Depth; depth != left {
+			t.Fatalf("depth = %d, want %d", depth, left)
+		}
+		list, err := d.ListReaderLag(t.Context(), &quirev1.ListReaderLagRequest{}, func(string) bool { return true })
+		if err != nil || len(list.Readers) != 1 || list.Readers[0].Lag.GetRecords() != left {
+			t.Fatalf("ListReaderLag = %v, %v, want a lag of %d", list, err, left)
+		}
+	}
+	for round := range 6 {
+		for i := range 20 {
+			d.produce("t", fmt.Sprint("a", round, i), fmt.Sprint("b", round, i))
+			left += 2
+		}
+		var err error
+		if round%2 == 0 {
+			err = d.Topics.Admin().SplitTopic(t.Context(), "t", nil)
+		} else {
+			err = d.Topics.Admin().MergeTopic(t.Context(), "t")
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 5 {
+			ackOne()
+		}
+	}
+	for left > 0 {
+		ackOne()
+	}
+}
+
+// Records of the maximum size can be dead-lettered, redriven and delayed like any other.
+func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := open(t, fs)
+		if _, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"max-value-bytes": "8128KiB"}); err != nil {
+			t.Fatal(err)
+		}
+		value := strings.Repeat("x", record.MaxValueBound)
+		whole := func(r *quirev1.QueueRecord) bool { return string(r.Value) == value }
+		d.produce("t", value, "small")
+		for range 2 {
+			d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
+		}
+		var dead []*quirev1.DeadLetter
+		eventually(t, "two dead letters", func() bool { dead = d.dead(); return len(dead) == 2 })
+		d.later("t", value, 20*time.Minute)
+		d.want(d.claim(1, 0))
+		eventually(t, "one in the schedule", func() bool { return d.delayedAtRest() == 1 })
+		d.close()
+		d = openAt(t, fs, 25*time.Minute)
+		late := d.await(1)
+		if len(late) != 1 || !whole(late[0]) {
+			t.Fatalf("%d delayed records", len(late))
+		}
+		d.settle(ack, late...)
+		if dead = d.dead(); len(dead) != 2 || !whole(dead[0].Record) {
+			t.Fatalf("%d dead letters after a restart", len(dead))
+		}
+		redrive := &quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{dead[0].Id}, Redrive: true}
+		if res := ask[*quirev1.SettleDeadLettersResponse](d, wire.TypeSettleDeadLettersRequest, redrive); len(res.Unknown) > 0 {
+			t.Error("redrive of the large dead letter failed")
+		}
+		again := d.await(1)
+		if len(again) != 1 || !whole(again[0]) {
+			t.Fatalf("%d records are redriven", len(again))
+		}
+		d.settle(ack, again...)
+		for _, name := range []string{statestore.SideStore(0), statestore.Schedule} {
+			keys, err := d.StateStore(t.Context(), name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if left, err := keys.Scan(t.Context(), []byte{0xff}, nil, 10); err != nil || len(left.Items) > 0 {
+				t.Errorf("%s still stores %d values of acknowledged records, %v", name, len(left.Items), err)
+			}
+		}
+	})
+}
+
+func TestJobsOfLostPagesAreRecoveredOrMissed(t *testing.T) {
+	const n = 1500
+	for name, c := range map[string]struct {
+		tables    []byte
+		retention string
+		missed    int
+	}{
+		"from the log":        {tables: []byte{pagesByDue}, retention: "1h"},
+		"after its retention": {tables: []byte{pagesByDue}, retention: "20s", missed: n},
+		"without the index":   {tables: []byte{pagesByDue, pagesByPlace}, retention: "1h", missed: n},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				fs := vfs.NewMem()
+				d := openWith(t, fs, 0, coordinator.Config{})
+				if _, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"retention-age": c.retention}); err != nil {
+					t.Fatal(err)
+				}
+				d.set("order", "key")
+				d.produceJobs(0, n, n, 0)
+				d.failAll(n, time.Minute)
+				d.readAll()
+				d.deletePages(c.tables...)
+				d.close()
+
+				d = openWith(t, fs, 0, coordinator.Config{})
+				pass(time.Minute)
+				if d.readAll(); d.describe().Holds.GetUnreadable() != n {
+					t.Fatalf("before the salvage: %v", d.describe())
+				}
+				pass(untilSalvaged)
+				seen := map[int]bool{}
+				d.each(n-c.missed, func(jobs []*quirev1.QueueRecord) {
+					for _, job := range jobs {
+						seen[jobNumber(job)] = true
+					}
+					d.settle(ack, jobs...)
+				})
+				d.readAll()
+				if q := d.describe(); len(seen) != n-c.missed || q.Missed != uint64(c.missed) || q.Depth != 0 || q.Holds.GetUnreadable() != 0 {
+					t.Errorf("%d distinct jobs were delivered: %v", len(seen), q)
+				}
+				d.wantNoPages()
 			})
 		})
 	}
