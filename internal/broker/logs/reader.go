@@ -49,9 +49,9 @@ func (rd *Reader) AppendTime(ctx context.Context, topic string, p keyindex.Place
 	return t.Log().Segments().AppendTime(ctx, p)
 }
 
-// SourceOf returns the storage that holds a record; see logreader.Segments.SourceOf.
+// SourceOf returns the storage that holds a record; see logreader.Segments.SourceOf. It never blocks.
 func (rd *Reader) SourceOf(topic string, p keyindex.Place) logreader.Source {
-	t, err := rd.cfg.Topics.Lookup(topic)
+	t, err := rd.cfg.Topics.LookupKnown(topic)
 	if err != nil {
 		return logreader.Source{}
 	}
@@ -98,9 +98,9 @@ func (rd *Reader) Resolve(ctx context.Context, topic string, s logreader.Start) 
 	return t.Log().Resolve(ctx, s)
 }
 
-// Normalize returns the canonical form of a cursor for the topic's current ranges.
+// Normalize returns the canonical form of a cursor for the topic's current ranges. It never blocks.
 func (rd *Reader) Normalize(topic string, c cursors.Cursor) (cursors.Cursor, error) {
-	t, err := rd.cfg.Topics.Lookup(topic)
+	t, err := rd.cfg.Topics.LookupKnown(topic)
 	if err != nil {
 		return c, err
 	}

@@ -8,18 +8,18 @@ import (
 )
 
 // TrimFilter returns a function that reports whether an operator has removed a record of the topic; see
-// topics.Topic.TrimFilter. It returns nil if the topic was never trimmed or does not exist.
+// topics.Topic.TrimFilter. It returns nil if the topic was never trimmed or does not exist. It never blocks.
 func (rd *Reader) TrimFilter(topic string) func(keyindex.Place) bool {
-	t, err := rd.cfg.Topics.Lookup(topic)
+	t, err := rd.cfg.Topics.LookupKnown(topic)
 	if err != nil {
 		return nil
 	}
 	return t.TrimFilter()
 }
 
-// Removals tells which records of a topic are removed. It reports none for an unknown topic.
+// Removals tells which records of a topic are removed. It reports none for an unknown topic. It never blocks.
 func (rd *Reader) Removals(topic string) logreader.Removals {
-	t, err := rd.cfg.Topics.Lookup(topic)
+	t, err := rd.cfg.Topics.LookupKnown(topic)
 	if err != nil {
 		return logreader.Removals{}
 	}

@@ -329,49 +329,6 @@ func (b *Manager) AllTopics() []*Topic {
 	return slices.Collect(maps.Values(b.topics))
 }
 
-// Lookup returns the topic that currently has the given name, or topic_not_found.
-func (b *Manager) Lookup(name string) (*Topic, error) {
-	b.mu.RLock()
-	t := b.names[name]
-	b.mu.RUnlock()
-	if t != nil && t.gone.Load() == nil {
-		return t, nil
-	}
-	n, err := catalog.ParseName(name)
-	if err != nil {
-		return nil, err
-	}
-	t, err = b.LookupName(n)
-	if err != nil {
-		return nil, err
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.names[name] = t
-	return t, nil
-}
-
-// LookupName is like Lookup for a parsed name. It syncs the catalog before it reports that a topic does not
-// exist.
-func (b *Manager) LookupName(n catalog.Name) (*Topic, error) {
-	var found *catalog.Topic
-	look := func(s *catalog.Catalog) { found, _ = s.Lookup(n) }
-	if b.control.View(look); found == nil {
-		// Another broker may have just created the topic, so sync the catalog and repeat the lookup (S3).
-		// Repeat it even if the sync fails, because a restarted node may have replayed more of its own catalog
-		// in the meantime.
-		err := b.control.BarrierOf(b.ctx, n)
-		if b.control.View(look); found == nil && err != nil {
-			return nil, err
-		}
-	}
-	if found == nil {
-		return nil, status.New(status.TopicNotFound, "there is no topic %q", n.Short())
-	}
-	t, _ := b.getOrAddTopic(found)
-	return t, nil
-}
-
 // Propose submits a command to the catalog and waits for its result. If the command removed segments from the
 // catalog, it triggers the deletion of their local files.
 func (b *Manager) Propose(ctx context.Context, cmd catalog.Command) (catalog.Result, error) {
