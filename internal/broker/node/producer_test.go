@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -380,15 +381,15 @@ func TestClosedProducerStaysClosedAfterRestart(t *testing.T) {
 
 // The state of an unnamed producer expires two hours after its last use, by the log clock.
 func TestProducerStateExpires(t *testing.T) {
-	now := time.Unix(1_700_000_000, 0)
-	clock := func() time.Time { return now }
+	var elapsed atomic.Int64
+	clock := func() time.Time { return time.Unix(1_700_000_000, elapsed.Load()) }
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.Clock = clock })
 	create(t, b, "t", nil)
 	h := batch.Producer{ID: randomProducerID(1), Session: 1}
 	expectProduce(t, b, "t", sequences(h, 1, 1), "appended")
-	now = now.Add(producers.RandomLifetime - time.Second)
+	elapsed.Add(int64(producers.RandomLifetime - time.Second))
 	expectProduce(t, b, "t", sequences(h, 1, 1), "repeated")
-	now = now.Add(time.Second)
+	elapsed.Add(int64(time.Second))
 	expectProduce(t, b, "t", sequences(h, 1, 1), "appended")
 }
 
