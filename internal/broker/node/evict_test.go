@@ -39,6 +39,7 @@ func createEvicting(t *testing.T, b *node.Broker, name string) {
 // putUntilFull adds keys until one is rejected, and returns their number.
 func putUntilFull(t *testing.T, b *node.Broker, topic string) int {
 	t.Helper()
+	synctest.Wait() // for maintenance that is due now, which would change the reservations halfway
 	for n := 0; ; n++ {
 		if _, err := write(b, leader.KeyWrite{Topic: topic, Key: []byte(scatteredKey(n))}); status.CodeOf(err) == status.LimitReached {
 			return n
