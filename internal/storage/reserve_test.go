@@ -96,6 +96,7 @@ func TestReserveFollowsLargestCompactedSegment(t *testing.T) {
 		if err := s.Delete(large.ID(), copies.ID()); err != nil {
 			t.Fatal(err)
 		}
+		synctest.Wait() // a deleted file keeps its space while background work has it open
 		if s.ReserveCopySpace(compacted); used(t, disk) > testMinFree {
 			t.Errorf("an empty store keeps %d bytes", used(t, disk))
 		}
