@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -176,7 +177,7 @@ func TestIdleClientDoesNotDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
 		c := n.client()
-		time.Sleep(time.Hour)
+		virtual.Sleep(time.Hour)
 		want(t, len(n.dials), 0)
 		done := background(func() error {
 			_, err := c.Fetch(t.Context(), "orders", FromStart())
@@ -189,7 +190,7 @@ func TestIdleClientDoesNotDial(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.hangUp()
-		time.Sleep(time.Hour)
+		virtual.Sleep(time.Hour)
 		want(t, len(n.dials), 0)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -22,7 +23,7 @@ func TestProducerCloseTimesOutWithoutBroker(t *testing.T) {
 		b.produce()
 		s.away.Store(true)
 		b.hangUp()
-		time.Sleep(time.Minute) // an outage alone fails nothing
+		virtual.Sleep(time.Minute) // an outage alone fails nothing
 		want(t, o.String(), "")
 		begin := time.Now()
 		err := p.Close(context.Background())
@@ -46,7 +47,7 @@ func TestProducerCloseWaitsWhileMakingProgress(t *testing.T) {
 		closed := background(func() error { return p.Close(context.Background()) })
 		b := n.accept()
 		id, _ := b.produce()
-		time.Sleep(DefaultReconnectTimeout - time.Second)
+		virtual.Sleep(DefaultReconnectTimeout - time.Second)
 		b.ack(id)
 		b.r = wire.NewReader(slow{b.nc}, wire.MaxFrame)
 		begin := time.Now()

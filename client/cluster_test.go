@@ -15,6 +15,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -145,7 +146,7 @@ func TestUnreachableAddressDelaysDialBriefly(t *testing.T) {
 			p.serveRead(read)
 			want(t, time.Since(begin), cost)
 			p.hangUp()
-			time.Sleep(time.Second)
+			virtual.Sleep(time.Second)
 		}
 	})
 }
@@ -233,7 +234,7 @@ func TestLongPollSurvivesWhilePingsSucceed(t *testing.T) {
 			t.Fatal(err)
 		}
 		// With no request outstanding, the client sends no pings.
-		time.Sleep(time.Hour)
+		virtual.Sleep(time.Hour)
 		read := reads(t, c)
 		p.serveRead(read)
 	})
@@ -245,7 +246,7 @@ func TestSilentBrokerWithoutPingsIsKept(t *testing.T) {
 		read := reads(t, n.client())
 		p := n.accept()
 		id, _ := p.fetch()
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		p.atEnd(id, 0)
 		if err := <-read; err != nil {
 			t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/server/embedded"
 	"github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestNewOrIdleProducerUsesAddedPartitionsDespiteLostResponse(t *testing.T) {
@@ -43,7 +44,7 @@ func TestNewOrIdleProducerUsesAddedPartitionsDespiteLostResponse(t *testing.T) {
 			p := c.NewProducer("p")
 			check(p, errors.Join(p.Open(ctx), sendRounds(t, p, 1, earlierRounds)))
 			check(c.Admin().AlterTopic(ctx, "p", map[string]string{"partitions": "7"}))
-			<-time.After(6 * time.Second)
+			virtual.Sleep(6 * time.Second)
 			check(c.Queue("p", "q").Reset(ctx, client.FromEnd()))
 			check(c.Produce(ctx, "p", roundOf(2)...))
 			lost.Store(true)

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/quiretest"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -126,7 +127,7 @@ func TestGroupMembersShareTopic(t *testing.T) {
 					}
 				}
 				written += len(part)
-				time.Sleep(100 * time.Millisecond)
+				virtual.Sleep(100 * time.Millisecond)
 			}
 		}
 		deadline := time.After(30 * time.Second)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/quiretest"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -116,13 +117,13 @@ func TestGroupProcessCommitsUpToFailedRecord(t *testing.T) {
 				}
 				return nil
 			})
-			<-time.After(time.Second)
+			virtual.Sleep(time.Second)
 			if err := stop(); !errors.Is(err, failure) {
 				t.Errorf("Process = %v, want the handler's error", err)
 			}
 			f.wantLag(40 - bad)
 			stop = f.start(handlerTaking(0))
-			<-time.After(time.Second)
+			virtual.Sleep(time.Second)
 			f.finish(40, stop)
 		})
 	}
@@ -134,7 +135,7 @@ func TestGroupProcessFinishesHandlerAndCommitsOnCancel(t *testing.T) {
 			<-time.After(time.Second)
 			return ctx.Err()
 		})
-		<-time.After(3500 * time.Millisecond)
+		virtual.Sleep(3500 * time.Millisecond)
 		if err := stop(); err != nil || !slices.Equal(f.handled, []int{0, 1, 2, 3}) {
 			t.Errorf("Process = %v after handling %v, want nil after 0 to 3", err, f.handled)
 		}
@@ -146,7 +147,7 @@ func TestGroupProcessKeepsSessionDuringSlowHandler(t *testing.T) {
 	testGroup(t, 2, func(t *testing.T, f *groupFixture) {
 		stop := f.start(handlerTaking(time.Minute), client.MemberSessionTimeout(5*time.Second),
 			client.OnFenced(func(client.Fenced) { t.Error("member was fenced") }))
-		<-time.After(3 * time.Minute)
+		virtual.Sleep(3 * time.Minute)
 		f.finish(2, stop)
 	})
 }
@@ -160,15 +161,15 @@ func TestGroupProcessKeepsKeyOrderAcrossRebalancesAndSplits(t *testing.T) {
 		// Members join and leave in the middle of batches.
 		stop := f.start(handlerTaking(100 * time.Millisecond))
 		for range 12 {
-			<-time.After(730 * time.Millisecond)
+			virtual.Sleep(730 * time.Millisecond)
 			next := f.start(handlerTaking(100 * time.Millisecond))
-			<-time.After(520 * time.Millisecond)
+			virtual.Sleep(520 * time.Millisecond)
 			if err := stop(); err != nil {
 				t.Error(err)
 			}
 			stop = next
 		}
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		f.finish(320, stop)
 	})
 }
@@ -177,14 +178,14 @@ func TestGroupProcessSurvivesOutages(t *testing.T) {
 	testGroup(t, 10, func(t *testing.T, f *groupFixture) {
 		f.Stop()
 		stop := f.start(handlerTaking(time.Second))
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		f.Start()
-		<-time.After(5 * time.Second) // in the middle of the first batch
+		virtual.Sleep(5 * time.Second) // in the middle of the first batch
 		f.Stop()
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		f.Start()
 		f.produce(10, 20)
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		if err := stop(); err != nil {
 			t.Error(err)
 		}
@@ -205,11 +206,11 @@ func TestGroupProcessCancelsHandlerAndRejoinsWhenFenced(t *testing.T) {
 			}
 			return ctx.Err()
 		}, client.OnFenced(func(client.Fenced) { fences++ }))
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		if _, err := f.group.Reset(t.Context(), client.FromStart()); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(10 * time.Second)
+		virtual.Sleep(10 * time.Second)
 		f.finish(10, stop)
 		if fences != 1 {
 			t.Errorf("OnFenced was called %d times, want 1", fences)
@@ -220,11 +221,11 @@ func TestGroupProcessCancelsHandlerAndRejoinsWhenFenced(t *testing.T) {
 func TestGroupProcessReturnsFinalErrors(t *testing.T) {
 	testGroup(t, 1, func(t *testing.T, f *groupFixture) {
 		stop := f.start(handlerTaking(0))
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		if err := f.group.Delete(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(10 * time.Second)
+		virtual.Sleep(10 * time.Second)
 		if err := stop(); status.CodeOf(err) != status.ReaderNotFound {
 			t.Errorf("Process of a deleted group = %v", err)
 		}
@@ -235,7 +236,7 @@ func TestGroupProcessReturnsFinalErrors(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		})
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		_ = f.Client().Close()
 		synctest.Wait()
 		if err := stop(); !errors.Is(err, client.ErrClosed) {
@@ -256,7 +257,7 @@ func TestGroupProcessReportsGaps(t *testing.T) {
 			if _, err := f.Client().Admin().AlterTopic(t.Context(), "orders", settings); err != nil {
 				t.Fatal(err)
 			}
-			<-time.After(10 * time.Minute)
+			virtual.Sleep(10 * time.Minute)
 			f.produce(0, 16)
 			var gap client.Gap
 			var opts []client.MemberOption
@@ -266,7 +267,7 @@ func TestGroupProcessReportsGaps(t *testing.T) {
 				gap = gapErr.Gap
 			}
 			stop := f.start(handlerTaking(0), opts...)
-			<-time.After(time.Second)
+			virtual.Sleep(time.Second)
 			f.finish(16, stop)
 			if gap.Reason != "retention" {
 				t.Errorf("with OnGap %v: gap = %+v, want one by retention", callback, gap)

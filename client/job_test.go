@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -24,7 +25,7 @@ func TestJobMethodsSettleTheirOwnLease(t *testing.T) {
 		if early, err := q.Claim(ctx, 4, client.ClaimMaxWait(30*time.Second)); err != nil || len(early) != 0 {
 			t.Fatalf("Claim before the nack delay: %d jobs, error %v", len(early), err)
 		}
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		again, err := q.Claim(ctx, 4, client.ClaimMaxWait(time.Second))
 		if err != nil || len(again) != 1 || again[0].ID != jobs[1].ID || again[0].Attempt != 2 {
 			t.Errorf("Claim after the nack delay = %+v, %v, want the nacked job", again, err)

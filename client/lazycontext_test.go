@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestLazyContextMatchesStandardContext(t *testing.T) {
@@ -27,7 +29,7 @@ func TestLazyContextMatchesStandardContext(t *testing.T) {
 				case 'p':
 					cancelParent()
 				case 'd':
-					<-time.After(time.Hour)
+					virtual.Sleep(time.Hour)
 				}
 			}
 			if !errors.Is(got.Err(), want.Err()) || !errors.Is(context.Cause(got), context.Cause(want)) {

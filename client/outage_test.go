@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -294,12 +295,11 @@ func TestUnsentRecordsSurviveOutage(t *testing.T) {
 		s.away.Store(true)
 		b.hangUp()
 		o.send(t, p, "2")
-		time.Sleep(retryTime - time.Second)
+		virtual.Sleep(retryTime - time.Second)
 		want(t, o.String(), "")
-		time.Sleep(time.Second)
-		synctest.Wait()
+		virtual.Sleep(time.Second)
 		want(t, o.String(), "1:unknown_outcome")
-		time.Sleep(3 * retryTime)
+		virtual.Sleep(3 * retryTime)
 		s.away.Store(false)
 		b = s.n.accept()
 		want(t, b.place(), "2 after 1, settled 1")
@@ -373,7 +373,7 @@ func TestSubscriptionClosesDuringOutage(t *testing.T) {
 		sub := <-opened
 		s.away.Store(true)
 		p.hangUp()
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		begin := time.Now()
 		if err := sub.Close(); err != nil {
 			t.Error(err)

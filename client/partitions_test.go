@@ -13,6 +13,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -99,7 +100,7 @@ func TestGroupSharesOutKeysOfOnePartition(t *testing.T) {
 					}
 				}
 			})
-			<-time.After(50 * time.Millisecond) // members join while others are busy
+			virtual.Sleep(50 * time.Millisecond) // members join while others are busy
 		}
 		working.Wait()
 		if len(next) != kafkaKeys || slices.Min(slices.Collect(maps.Values(next))) != rounds || len(readers) < enough {

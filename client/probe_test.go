@@ -7,6 +7,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // serveProbe responds to a client's probe about the broker at a:1.
@@ -173,8 +174,7 @@ func TestSlowBrokerIsKept(t *testing.T) {
 				asked++
 			}
 		}()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		virtual.Sleep(time.Minute)
 		want(t, asked+len(n.dials), 6)
 		select {
 		case <-gone:

@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -83,7 +84,7 @@ func TestProcessSurvivesOutage(t *testing.T) {
 		s.away.Store(true)
 		p.hangUp()
 		finish <- nil
-		time.Sleep(3 * time.Hour)
+		virtual.Sleep(3 * time.Hour)
 		s.away.Store(false)
 		s.serve()
 		want(t, <-began, "b ib")

@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // A claim's response can be in flight when the worker stops, and a request to end the claim can overtake it.
@@ -93,7 +94,7 @@ func TestClaimsAheadOfAcknowledgementsUpToALimit(t *testing.T) {
 				}
 			}
 		}()
-		time.Sleep(maxExtendInterval / 2)
+		virtual.Sleep(maxExtendInterval / 2)
 		want(t, handled.Load(), 2*workers)
 		want(t, acks.Load(), 2)
 		stop()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -87,7 +88,7 @@ func TestLingerDelaysPartialBatch(t *testing.T) {
 		var o outcomes
 		begin := time.Now()
 		o.send(t, p, "1")
-		time.Sleep(20 * time.Millisecond)
+		virtual.Sleep(20 * time.Millisecond)
 		o.send(t, p, "2")
 		b := n.accept()
 		id, vals := b.produce()
@@ -225,7 +226,7 @@ func TestSendBlocksWhileBufferIsFull(t *testing.T) {
 		})
 		b := n.accept()
 		id, _ := b.produce()
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		b.ack(id)
 		if err := <-sent; err != nil {
 			t.Fatal(err)
@@ -459,7 +460,7 @@ func TestAmbiguousBatchRetriesAreBounded(t *testing.T) {
 		for range 2 {
 			b := n.accept()
 			b.produce()
-			time.Sleep(retryTime / 2)
+			virtual.Sleep(retryTime / 2)
 			b.hangUp()
 		}
 		wantCode(t, p.Flush(t.Context()), status.Unknown)

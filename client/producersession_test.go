@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -22,7 +23,7 @@ func TestNamedProducerOfRecreatedTopicFencesPredecessor(t *testing.T) {
 		if err := errors.Join(send(old), c.Admin().DeleteTopic(ctx, "orders")); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		f.CreateTopic("orders", client.TopicConfig{})
 		if err := send(old); err != nil {
 			t.Fatal(err)

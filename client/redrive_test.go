@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/quiretest"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -125,7 +126,7 @@ func TestRepublishedRedriveReachesAllReaders(t *testing.T) {
 		succeed(o.c.Queue("orders", "mail").RedriveAll(t.Context()))
 		job := o.wantJobs("mail", 1)[0]
 		for _, r := range []record.Record{job.Record, o.stream()[1]} {
-			time.Sleep(2 * time.Second) // within the duplicate window, the message ID makes it a retry
+			virtual.Sleep(2 * time.Second) // within the duplicate window, the message ID makes it a retry
 			succeed(o.c.Produce(t.Context(), "orders", r))
 			o.wantOthers(1)
 			o.wantJobs("mail", 1)

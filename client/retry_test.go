@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -26,7 +27,7 @@ func TestProducerTimesOutWithoutQuorum(t *testing.T) {
 		b := n.accept()
 		for range 3 {
 			id, _ := b.produce()
-			time.Sleep(4 * time.Second)
+			virtual.Sleep(4 * time.Second)
 			b.refuse(id, status.NoQuorum, "too few replicas")
 		}
 		wantCode(t, p.Flush(t.Context()), status.NoQuorum)
@@ -49,7 +50,7 @@ func TestTimeoutIncludesLastRejection(t *testing.T) {
 		})
 		b := n.accept()
 		id, _ := b.fetch()
-		time.Sleep(4 * time.Second)
+		virtual.Sleep(4 * time.Second)
 		b.refuse(id, status.Unavailable, "there is no leader")
 		b.fetch()
 		err := <-read

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -210,14 +211,14 @@ func TestUselessRouteCostsNoTime(t *testing.T) {
 					began := time.Now()
 					want(t, rc.path(1, put), "a")
 					want(t, time.Since(began), 0)
-					time.Sleep(time.Second)
+					virtual.Sleep(time.Second)
 				}
 				rc.with(func() {
 					if delete(rc.leadsTo, "b"); rc.dials["b"] > 12 {
 						t.Errorf("%d dials in five minutes", rc.dials["b"])
 					}
 				})
-				time.Sleep(maxRoutePause + DefaultDialTimeout)
+				virtual.Sleep(maxRoutePause + DefaultDialTimeout)
 				want(t, rc.path(2, put), "ab")
 			})
 		})
@@ -255,7 +256,7 @@ func TestSilentRouteWaitsForCallThatCannotBeRetried(t *testing.T) {
 		rc.with(func() { rc.delay["b"] = 4 * time.Second })
 		appended := background(func() error { _, err := c.Produce(t.Context(), "t", rec("1")); return err })
 		rc.with(func() { rc.mute["b"] = true })
-		time.Sleep(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		want(t, rc.path(1, put), "ba")
 		want(t, <-appended, nil)
 	})
@@ -266,7 +267,7 @@ func TestIdleRouteIsClosed(t *testing.T) {
 		rc := newRoutedCluster(t, "b")
 		put := putsOf(t, rc.client())
 		want(t, rc.path(3, put), "aab")
-		time.Sleep(2*routeIdleTimeout + time.Second)
+		virtual.Sleep(2*routeIdleTimeout + time.Second)
 		rc.with(func() { want(t, rc.open, map[string]int{"a": 1, "b": 0}) })
 		want(t, rc.path(2, put), "ab")
 	})
@@ -302,7 +303,7 @@ func TestProducerDoesNotOvertakeItselfOnNewRoute(t *testing.T) {
 		want(t, rc.path(1, send), "a")
 		rc.with(func() { rc.delay["a"] = 100 * time.Millisecond })
 		want(t, rc.path(2, send), "a") // the route is open, but the batch before is still in flight
-		time.Sleep(100 * time.Millisecond)
+		virtual.Sleep(100 * time.Millisecond)
 		want(t, rc.path(1, send), "bb")
 	})
 }
@@ -342,7 +343,7 @@ func TestProducerLatencyDoesNotGrowWithRanges(t *testing.T) {
 			for i := range 2000 {
 				began := time.Now()
 				want(t, p.Send(t.Context(), record.Record{Key: fmt.Append(nil, i)}, func(error) { latencies = append(latencies, time.Since(began)) }), nil)
-				time.Sleep(time.Millisecond)
+				virtual.Sleep(time.Millisecond)
 			}
 			want(t, p.Close(t.Context()), nil)
 			slices.Sort(latencies)

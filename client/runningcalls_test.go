@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestEachStuckHandlerIsAbandonedAtItsOwnTime(t *testing.T) {
@@ -23,10 +25,10 @@ func TestEachStuckHandlerIsAbandonedAtItsOwnTime(t *testing.T) {
 					t.Errorf("a handler of %v finished after %v with %v", takes, took, err)
 				}
 			})
-			<-time.After(10 * time.Second)
+			virtual.Sleep(10 * time.Second)
 		}
 		calls.Wait()
-		if <-time.After(time.Hour); w.abandoned.Load() != 0 {
+		if virtual.Sleep(time.Hour); w.abandoned.Load() != 0 {
 			t.Errorf("%d handlers still count as running", w.abandoned.Load())
 		}
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -223,7 +224,7 @@ func TestLargeWriteHoldsOnlyItsOwnSegment(t *testing.T) {
 		synctest.Wait()
 		small, closed := submitAppend(t, g, 10), make(chan error, 1)
 		timeAppend(t, other)
-		tasks.Pause(t.Context(), time.Minute)
+		virtual.Sleep(time.Minute)
 		if got := s.CommitPending(); got != time.Minute {
 			t.Errorf("CommitPending = %v after a minute in a sync", got)
 		}
@@ -307,7 +308,7 @@ func TestLargeWritesInFlightCountAgainstQueueLimit(t *testing.T) {
 		if synctest.Wait(); status.CodeOf(s.CheckQueueSpace(1)) != status.Overloaded {
 			t.Error("the queue has space during the writes")
 		}
-		if tasks.Pause(t.Context(), time.Second); s.CheckQueueSpace(2*size) != nil {
+		if virtual.Sleep(time.Second); s.CheckQueueSpace(2*size) != nil {
 			t.Error("the queue is not empty after the writes")
 		}
 	})
@@ -318,11 +319,11 @@ func TestIntervalSyncMakesAppendsDurable(t *testing.T) {
 		disk := faultfs.New(faultfs.Config{SyncTakes: cloudSync})
 		g := createWith(t, openSmall(t, disk), everySecond)
 		<-submitAppend(t, g, largeRecord)
-		tasks.Pause(t.Context(), time.Second+cloudSync*3/4)
+		virtual.Sleep(time.Second + cloudSync*3/4)
 		<-submitAppend(t, g, 10) // too late for the sync in progress
-		tasks.Pause(t.Context(), cloudSync)
+		virtual.Sleep(cloudSync)
 		afterPowerCut(t, disk.Crash(faultfs.CrashOptions{}), 1)
-		tasks.Pause(t.Context(), time.Second+cloudSync)
+		virtual.Sleep(time.Second + cloudSync)
 		afterPowerCut(t, disk.Crash(faultfs.CrashOptions{}), 2)
 	})
 }
@@ -333,7 +334,7 @@ func TestFailedIntervalSyncStopsStore(t *testing.T) {
 		s := openSmall(t, disk)
 		timeAppend(t, createWith(t, s, everySecond))
 		disk.SetInjector(failSegmentSyncs)
-		if tasks.Pause(t.Context(), 2*time.Second); status.CodeOf(s.Err()) != status.StoreFailed {
+		if virtual.Sleep(2 * time.Second); status.CodeOf(s.Err()) != status.StoreFailed {
 			t.Errorf("Err = %v, want store_failed", s.Err())
 		}
 	})
@@ -346,12 +347,12 @@ func TestOverdueIntervalSyncStopsAcknowledgements(t *testing.T) {
 		s := openSmall(t, disk)
 		g := createWith(t, s, everySecond)
 		timeAppend(t, g)
-		tasks.Pause(t.Context(), time.Second+maxIntervalDelay/2)
+		virtual.Sleep(time.Second + maxIntervalDelay/2)
 		timeAppend(t, g)
 		if got := s.CommitPending(); got != maxIntervalDelay/2 {
 			t.Errorf("CommitPending = %v, want %v", got, maxIntervalDelay/2)
 		}
-		tasks.Pause(t.Context(), maxIntervalDelay/2)
+		virtual.Sleep(maxIntervalDelay / 2)
 		late := submitAppend(t, g, 10)
 		if synctest.Wait(); len(late) > 0 {
 			t.Fatal("an append was acknowledged although the interval sync is overdue")

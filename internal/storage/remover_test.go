@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // failAsBusy makes all operations of one kind fail, as Windows does for files that are open.
@@ -52,11 +53,11 @@ func TestBusyFileIsRemovedLater(t *testing.T) {
 				s = reopen(t, disk, s, smallJournal())
 			}
 			defer s.Close()
-			<-time.After(time.Minute)
+			virtual.Sleep(time.Minute)
 			again := create(t, s, 1)
 			appendWait(t, again, stamped(t, again, 2, 100))
 			disk.SetInjector(nil)
-			<-time.After(2 * removeInterval)
+			virtual.Sleep(2 * removeInterval)
 			if hasFile(disk, path) || !hasFile(disk, again.path) {
 				t.Errorf("after %d restarts the files are %v, want only segment %s", restarts, disk.Files(), again.path)
 			}
@@ -120,7 +121,7 @@ func TestBusyJournalFileIsRemovedLater(t *testing.T) {
 		failAsBusy(disk, faultfs.Remove)
 		defer reopen(t, disk, s, Config{JournalFileBytes: 1 << 20}).Close()
 		disk.SetInjector(nil)
-		<-time.After(2 * removeInterval)
+		virtual.Sleep(2 * removeInterval)
 		if hasFile(disk, tooSmall) {
 			t.Errorf("%s remains", tooSmall)
 		}
@@ -138,7 +139,7 @@ func TestCheckpointIsRetriedWhileManifestIsBusy(t *testing.T) {
 			err = s.submitAndWait(func(done func(error)) error { return g.Append(stamped(t, g, 1, 10<<10), done) })
 		}
 		disk.SetInjector(nil)
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		appendWait(t, g, stamped(t, g, 1, 10<<10))
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -32,7 +33,7 @@ func TestAppendsResumeAfterDiskFullDespiteRetries(t *testing.T) {
 		}
 		disk.SetCapacity(0)
 		for began := time.Now(); err != nil && time.Since(began) < time.Second; err = try() {
-			<-time.After(50 * time.Millisecond)
+			virtual.Sleep(50 * time.Millisecond)
 		}
 		if err != nil {
 			t.Errorf("append 1s after space was freed: %v", err)

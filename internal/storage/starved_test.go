@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -110,7 +111,7 @@ func TestFullJournalDefersMarks(t *testing.T) {
 		}
 		appendWait(t, weak, stamped(t, weak, 1, 10))
 		starve(t, disk, s, g, 3*blockSize)
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		if err := s.Err(); err != nil {
 			t.Fatalf("the store has stopped: %v", err)
 		}

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestTailCacheExpiresOldBatches(t *testing.T) {
@@ -15,12 +15,12 @@ func TestTailCacheExpiresOldBatches(t *testing.T) {
 		cached := func(at ident.Offset) bool { return len(g.cache.get(at, 100, Limit{Records: 1})) > 0 }
 		for at := range ident.Offset(3) {
 			cache.add(g, cachedBatch{at, at + 1, make([]byte, 100)})
-			tasks.Pause(t.Context(), tailExpiryInterval+1)
+			virtual.Sleep(tailExpiryInterval + 1)
 			if !cached(at) || at > 0 && cached(at-1) {
 				t.Fatalf("after batch %d: it is cached: %v; the one before is cached: %v", at, cached(at), cached(at-1))
 			}
 		}
-		tasks.Pause(t.Context(), tailExpiryInterval)
+		virtual.Sleep(tailExpiryInterval)
 		cache.mu.Lock()
 		defer cache.mu.Unlock()
 		if cached(2) || cache.bytes != 0 || cache.expiry != nil {

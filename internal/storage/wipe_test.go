@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // wipeMarker is part of the fourth record of a batch from stamped.
@@ -81,7 +82,7 @@ func TestWipeRemovesDeletedBatchesAndKeepsAcknowledgedOnes(t *testing.T) {
 				acknowledged, pause := ident.Offset(0), time.Duration(rng.IntN(4))*time.Millisecond
 				for n := 1 + rng.IntN(40); n > 0 && appendAndWait(t, g, 1, 1+rng.IntN(9000)) == nil; n-- {
 					acknowledged++
-					<-time.After(pause)
+					virtual.Sleep(pause)
 				}
 				err := <-wiped
 				if err != nil && !fs.Frozen() {
@@ -180,7 +181,7 @@ func TestWipeDoesNothingWithoutNewDeletion(t *testing.T) {
 		if err := appendAndWait(t, g, 1, 10); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		fs.ResetCounts()
 		if err := s.Wipe(t.Context()); err != nil || fs.TotalCount() != (faultfs.Counters{}) {
 			t.Errorf("the second wipe did %+v; error %v", fs.TotalCount(), err)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestCanceledJobKeepsSlotAndKeyThroughMoves(t *testing.T) {
@@ -23,7 +24,7 @@ func TestCanceledJobKeepsSlotAndKeyThroughMoves(t *testing.T) {
 				c.crash,
 			} {
 				move()
-				pass(4 * time.Second)
+				virtual.Sleep(4 * time.Second)
 				job := mustRetry[*quirev1.JobResponse](c, wire.TypeJobRequest, &quirev1.JobRequest{Topic: "t", Queue: "q", Id: ids[0]})
 				if c.confirms(quirev1.SettleRequest_VERDICT_EXTEND, running) || len(c.claim(1, 0)) > 0 || job.LeaseEndsUs == 0 {
 					t.Fatalf("%s: the canceled job does not hold the next one back: %v", setting, job)
@@ -32,10 +33,10 @@ func TestCanceledJobKeepsSlotAndKeyThroughMoves(t *testing.T) {
 			if len(waiting) > 0 { // the crash may have failed it
 				c.want((<-waiting).GetRecords())
 				waiting = c.startClaim("w")
-				pass(time.Second)
+				virtual.Sleep(time.Second)
 			}
 			c.confirms(quirev1.SettleRequest_VERDICT_RELEASE, running)
-			if pass(200 * time.Millisecond); len(waiting) == 0 {
+			if virtual.Sleep(200 * time.Millisecond); len(waiting) == 0 {
 				t.Fatalf("%s: the waiting claim was not woken", setting)
 			}
 			c.want((<-waiting).GetRecords(), "a2/1")

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/quiretest"
 	"github.com/quirelog/quire/status"
 )
@@ -35,8 +35,6 @@ func withChanges(t *testing.T, typ string, test func(*testing.T, *changes), sett
 		test(t, &changes{b, t, b.Client(), b.Client().Queue("t", "q")})
 	})
 }
-
-func (x *changes) wait(d time.Duration) { tasks.Pause(x.t.Context(), d) }
 
 func (x *changes) check(err error) {
 	x.t.Helper()
@@ -70,14 +68,14 @@ func (x *changes) set(name, value string) {
 // compact lets the queue save its state, and compacts the topic.
 func (x *changes) compact() {
 	x.t.Helper()
-	x.wait(2 * time.Second)
+	virtual.Sleep(2 * time.Second)
 	x.compactAtOnce()
 }
 
 func (x *changes) compactAtOnce() {
 	x.t.Helper()
 	x.check(x.c.Admin().CompactTopic(x.t.Context(), "t"))
-	x.wait(100 * time.Millisecond)
+	virtual.Sleep(100 * time.Millisecond)
 }
 
 // claim claims up to n jobs, and compares them with a list of the forms "key=value", "key deleted", "key+delta=sum" and,
@@ -225,7 +223,7 @@ func TestOpenJobsSurviveCompaction(t *testing.T) {
 func TestUnrescuedJobIsDeliveredFromItsCopy(t *testing.T) {
 	withChanges(t, client.TopicCache, func(t *testing.T, x *changes) {
 		x.process()
-		x.wait(2*time.Second + time.Millisecond)
+		virtual.Sleep(2*time.Second + time.Millisecond)
 		x.put("a=1", "b=1", "b=2")
 		jobs := x.claim(9, "a=1", "b=1", "b=2")
 		x.compactAtOnce()
@@ -255,7 +253,7 @@ func TestRedriveLeavesKeysAlone(t *testing.T) {
 			x.t.Errorf("ack with the receipt from before the redrive: %v", err)
 		}
 		x.check(x.q.Reject(x.t.Context(), again.Receipt))
-		x.wait(time.Second)
+		virtual.Sleep(time.Second)
 		x.redriveAll(1)
 		x.Stop()
 		x.Start()
@@ -284,7 +282,7 @@ func TestPurgeRemovesRedrivenJobs(t *testing.T) {
 		x.redriveAll(1)
 		_, err := x.q.Purge(t.Context())
 		x.check(err)
-		x.wait(time.Minute)
+		virtual.Sleep(time.Minute)
 		x.process()
 	})
 }
@@ -296,7 +294,7 @@ func TestNewQueueGetsCopiesFromTrimmedParent(t *testing.T) {
 		x.add("a", 1)
 		x.check(x.c.Admin().SplitTopic(t.Context(), "t", nil))
 		x.compact()
-		x.wait(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		got := map[string]int64{}
 		for range 3 {
 			jobs, err := x.q.Claim(t.Context(), 9)
@@ -316,7 +314,7 @@ func TestCompactionWaitsForReaders(t *testing.T) {
 		for range n {
 			x.put("a=" + strings.Repeat("x", 1000))
 		}
-		x.wait(time.Minute)
+		virtual.Sleep(time.Minute)
 		x.compact()
 	}
 	t.Run("compact-after", func(t *testing.T) {
@@ -324,7 +322,7 @@ func TestCompactionWaitsForReaders(t *testing.T) {
 			if overwrite(x, 200); x.logged() != 200 {
 				t.Errorf("after a minute the log has %d changes, want 200", x.logged())
 			}
-			if x.wait(10 * time.Minute); x.logged() > 64 {
+			if virtual.Sleep(10 * time.Minute); x.logged() > 64 {
 				t.Errorf("after 11 minutes the log has %d changes", x.logged())
 			}
 		}, "compact-after=10m")
@@ -343,7 +341,7 @@ func TestCompactionWaitsForReaders(t *testing.T) {
 			}
 			_, err = x.q.Purge(t.Context())
 			x.check(err)
-			if x.wait(time.Minute); x.logged() > 65 {
+			if virtual.Sleep(time.Minute); x.logged() > 65 {
 				t.Errorf("after the queue has caught up, the log has %d changes", x.logged())
 			}
 		}, "retention-hold-bytes=400KiB")

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // produceKeyed appends n records, each with a key of its own.
@@ -57,7 +58,7 @@ func TestClaimIncludesDueRecordsOfSchedule(t *testing.T) {
 		d.produce("t", "now")
 		d.want(d.claim(10, 0), "now/1")
 		eventually(t, "a record in the schedule", func() bool { return len(d.pageKeys(0)) > 0 })
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		d.close()
 		d = openAt(t, fs, 2*time.Hour)
 		d.want(d.claim(10, 0), "now/2", "late/1")

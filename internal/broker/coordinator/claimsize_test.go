@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func (d *session) claimWithin(n, maxBytes uint32, wait time.Duration) *quirev1.ClaimResponse {
@@ -61,7 +62,7 @@ func TestLargeRecordIsOfferedToOneWaitingClaimAtATime(t *testing.T) {
 		for range cap(answers) {
 			go func() { answers <- d.claimWithin(1, 1000, time.Minute) }()
 		}
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		d.produce("t", large(1, 10_000)...)
 		// No claim is repeated, so each of the others gets its turn.
 		for range cap(answers) {

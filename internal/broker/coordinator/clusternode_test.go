@@ -71,7 +71,7 @@ func (n *clusterNode) BusyQueueRate() int {
 }
 
 func (n *clusterNode) Forward(ctx context.Context, to ident.StoreID, part rq.Part, _ wire.Type, m wire.Message) (wire.Message, error) {
-	if pass(latency); n.crashed.Load() {
+	if <-time.After(latency); n.crashed.Load() {
 		return nil, errLost
 	}
 	timeout := forwardTimeout
@@ -89,7 +89,7 @@ func (n *clusterNode) Forward(ctx context.Context, to ident.StoreID, part rq.Par
 }
 
 func (n *clusterNode) EndRemoteClaims(_ context.Context, m *quirev1.EndClaimsRequest) {
-	pass(latency)
+	<-time.After(latency)
 	n.cluster.EndLocalClaims(m)
 	for i := range n.cluster.nodes {
 		n.cluster.nodes[i].Load().coordinator.EndLocalClaims(m)
@@ -108,7 +108,7 @@ func execute[R any](n *clusterNode, op operation, start func(done func(R, error)
 		})
 		<-applied
 	}
-	if pass(latency); n.crashed.Load() {
+	if <-time.After(latency); n.crashed.Load() {
 		return none, errLost
 	}
 	if intercept := n.cluster.interceptor.Load(); intercept == nil {

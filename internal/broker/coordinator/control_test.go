@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -142,7 +143,7 @@ func TestPurgeRemovesEverythingButDeadLetters(t *testing.T) {
 		if got := d.resetQueue(7, true); got != want {
 			t.Errorf("retried purge = %s, want %s", got, want)
 		}
-		<-time.After(21 * time.Second) // simulated time
+		virtual.Sleep(21 * time.Second) // simulated time
 		d.want(d.claim(10, 0), "after/1")
 		if got := d.describe(); got.Depth != 1 || got.Delayed != 0 || len(d.dead()) != 1 {
 			t.Errorf("queue = %v, want one record and one dead letter", got)
@@ -175,7 +176,7 @@ func TestQueueResetRepeatsRecordsAndInvalidatesReceipts(t *testing.T) {
 		if n := d.settleByReason(&quirev1.SettleDeadByReasonRequest{All: true}); n != 1 {
 			t.Errorf("discarded %d dead letters of records that are leased again, want 1", n)
 		}
-		<-time.After(16 * time.Second) // simulated time
+		virtual.Sleep(16 * time.Second) // simulated time
 		d.want(d.claim(10, 0), "scheduled/1")
 	})
 }
@@ -333,7 +334,7 @@ func TestReaderListShowsLagOfVisibleTopics(t *testing.T) {
 		d.joins(1)
 		d.settle(ack, d.claim(2, time.Hour)[0])
 		d.setPaused(true)
-		<-time.After(2 * time.Second) // simulated time
+		virtual.Sleep(2 * time.Second) // simulated time
 		want := []string{"t/g lag=3 age=2s paused=false", "t/q lag=2 age=2s paused=true"}
 		if got := d.listLag("secret"); !slices.Equal(got, want) {
 			t.Errorf("list = %q, want %q", got, want)
@@ -385,7 +386,7 @@ func TestRetriedDiscardSparesLaterDeadLetters(t *testing.T) {
 		d.rejectWithReason("", held[0])
 		m := &quirev1.SettleDeadByReasonRequest{All: true}
 		first := d.settleByReason(m)
-		<-time.After(time.Second) // simulated time
+		virtual.Sleep(time.Second) // simulated time
 		d.rejectWithReason("", held[1])
 		d.dead()
 		if retry := d.settleByReason(m); first != 1 || retry != 0 {

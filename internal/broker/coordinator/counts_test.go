@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // jobCounts is a queue's counts and age, in a form that can be compared.
@@ -111,7 +112,7 @@ func TestOverdueJobsAreReadyAndAgeFromTheirDueTime(t *testing.T) {
 					d.want(d.claim(1, 0))
 				}
 				d.wantCounts(jobCounts{delayed: 45})
-				<-time.After(5 * time.Second)
+				virtual.Sleep(5 * time.Second)
 				d.close()
 
 				d = openWith(t, fs, 80*time.Minute, coordinator.Config{})
@@ -138,7 +139,7 @@ func TestRetryAndJobsBehindItHaveNoAge(t *testing.T) {
 		d.wantCounts(jobCounts{leased: 2, blocked: 2})
 		d.retryIn(2*time.Hour, jobs[0])
 		d.settle(ack, jobs[1])
-		<-time.After(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		d.close()
 
 		d = openWith(t, fs, time.Hour, coordinator.Config{})
@@ -177,7 +178,7 @@ func TestRedrivenJobAgesFromItsRedrive(t *testing.T) {
 		d.close()
 		d = openWith(t, fs, time.Hour, coordinator.Config{})
 		d.redrive(d.redriveOfAll())
-		<-time.After(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		d.close()
 		d = openWith(t, fs, 80*time.Minute, coordinator.Config{})
 		d.wantCounts(jobCounts{ready: 1, age: 20 * time.Minute})
@@ -209,7 +210,7 @@ func TestCountsFromAnotherNodeSurviveFailover(t *testing.T) {
 		jobs := c.claim(2, time.Hour)
 		c.retryIn(time.Hour, jobs[0])
 		c.wantCounts(jobCounts{ready: 1, leased: 1, delayed: 50, retrying: 1})
-		<-time.After(20 * time.Minute)
+		virtual.Sleep(20 * time.Minute)
 		c.crash()
 		c.elect(1)
 		c.wantCounts(jobCounts{ready: 22, delayed: 30, retrying: 1, age: 20 * time.Minute})
@@ -222,9 +223,9 @@ func TestOtherKeysStayReadyBesideParkedRetry(t *testing.T) {
 		d.set("order", "key")
 		d.produce("t", "a1", "a2", "b1", "b2", "c1")
 		d.retryIn(time.Hour, d.await(1)[0])
-		<-time.After(20 * time.Second)
+		virtual.Sleep(20 * time.Second)
 		d.set("max-attempts", "9") // stores the state
-		<-time.After(20 * time.Second)
+		virtual.Sleep(20 * time.Second)
 		d.wantCounts(jobCounts{ready: 2, retrying: 1, blocked: 2, age: time.Minute})
 	})
 }
@@ -235,10 +236,10 @@ func TestHotKeyBehindRetryIsBlocked(t *testing.T) {
 		d.set("order", "key")
 		d.produce("t", slices.Repeat([]string{"a"}, 500)...)
 		d.retryIn(time.Hour, d.await(1)[0])
-		<-time.After(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		d.produce("t", slices.Repeat([]string{"a"}, 100)...)
 		d.want(d.claim(1, 0))
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		d.wantCounts(jobCounts{retrying: 1, blocked: 599})
 	})
 }
@@ -306,13 +307,13 @@ func TestCountsFollowCancelAndRunNow(t *testing.T) {
 				ids := d.peekedIDs()
 				if read {
 					d.want(d.claim(1, 0))
-					<-time.After(2 * time.Second)
+					virtual.Sleep(2 * time.Second)
 				}
 				d.wantCounts(jobCounts{delayed: 3})
 				for i, action := range []quirev1.JobRequest_Action{quirev1.JobRequest_ACTION_CANCEL, quirev1.JobRequest_ACTION_RUN} {
 					ask[*quirev1.JobResponse](d, wire.TypeJobRequest, &quirev1.JobRequest{Topic: "t", Queue: "q", Id: ids[i], Action: action})
 				}
-				<-time.After(time.Minute)
+				virtual.Sleep(time.Minute)
 				d.wantCounts(jobCounts{ready: 1, delayed: 1, age: time.Minute})
 				d.wantMissed(0, 2)
 			})

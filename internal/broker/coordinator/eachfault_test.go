@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -49,7 +50,7 @@ var faults = []fault{
 	}},
 	{"write during takeover", true, func(r faultRun, op operation) error {
 		r.crash()
-		pass(103 * time.Millisecond) // just after the client's retry
+		<-time.After(103 * time.Millisecond) // just after the client's retry
 		op.apply()
 		return errLost
 	}},
@@ -64,7 +65,7 @@ var faults = []fault{
 	}},
 	{"deposed before write", true, func(r faultRun, op operation) error {
 		r.elect(1)
-		pass(stallTime)
+		<-time.After(stallTime)
 		op.apply()
 		return nil
 	}},
@@ -72,7 +73,7 @@ var faults = []fault{
 	{"deposed after read", false, func(r faultRun, op operation) error {
 		op.apply()
 		r.elect(1)
-		pass(stallTime)
+		<-time.After(stallTime)
 		return nil
 	}},
 }
@@ -115,7 +116,7 @@ func runWithFault(t *testing.T, f fault, at int, script func(*testing.T, faultRu
 // finish lets stalled and late operations complete, and restarts all nodes so that only the stored state remains.
 func (r faultRun) finish() {
 	r.heal()
-	pass(stallTime + time.Second)
+	<-time.After(stallTime + time.Second)
 	if len(r.late) > 0 {
 		(<-r.late).apply()
 	}
@@ -307,7 +308,7 @@ func TestTransactionsSurviveEachFault(t *testing.T) {
 
 		joined, _ := r.assignment(&quirev1.SyncGroupRequest{Member: 1, Join: true})
 		commit(byMember(memberAt(joined, 1, 2, 1), adding(100)))
-		pass(200 * time.Millisecond) // the fault may also hit the deletion of the entry
+		virtual.Sleep(200 * time.Millisecond) // the fault may also hit the deletion of the entry
 		r.finish()
 		for _, name := range statestore.StateTopics()[:clusterSize] {
 			eventually(t, name+" without entries", func() bool {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -39,14 +40,14 @@ func TestEndClaimsEndsOnlyTheWaitsOfItsWorker(t *testing.T) {
 					newWorker(c).shardQueue()
 				}
 				first, second, other := c.startClaim("w"), c.startClaim("w"), c.startClaim("other")
-				pass(1500 * time.Millisecond)
+				virtual.Sleep(1500 * time.Millisecond)
 				if situation == "handover" {
 					c.background.Go(func() { c.nodes[0].Load().coordinator.HandOver(t.Context(), func(context.Context) { <-handedOver }) })
-					pass(time.Second)
+					virtual.Sleep(time.Second)
 				}
 				// This node neither has the client nor, unless the queue is sharded, coordinates it.
 				_, err := c.nodes[2].Load().coordinator.Handle(t.Context(), wire.TypeEndClaimsRequest, endRequest("w"))
-				pass(100 * time.Millisecond)
+				virtual.Sleep(100 * time.Millisecond)
 				close(handedOver)
 				if err != nil || len(first) == 0 || len(second) == 0 || !(<-first).GetEnded() || !(<-second).GetEnded() || len(other) > 0 {
 					t.Fatalf("the request did not end exactly the two claims of its worker: %v", err)
@@ -55,7 +56,7 @@ func TestEndClaimsEndsOnlyTheWaitsOfItsWorker(t *testing.T) {
 				ask[*quirev1.PauseResponse](c.session, wire.TypePauseRequest, &quirev1.PauseRequest{Topic: "t", Queue: "q", Resume: true})
 				<-other
 				later := c.startClaim("w")
-				pass(time.Second)
+				virtual.Sleep(time.Second)
 				c.produce("t", "job")
 				c.want((<-later).GetRecords(), "job/1")
 			})
@@ -84,13 +85,13 @@ func TestHandoverDoesNotChargeUndeliveredClaim(t *testing.T) {
 		c.settle(quirev1.SettleRequest_VERDICT_RELEASE, c.await(1)...) // the next delivery has to read the log
 		c.intercept(func(op operation) error {
 			if op.topic == "t" {
-				pass(700 * time.Millisecond)
+				<-time.After(700 * time.Millisecond)
 			}
 			op.apply()
 			return nil
 		})
 		claimed := c.startClaim("w")
-		pass(50 * time.Millisecond)
+		virtual.Sleep(50 * time.Millisecond)
 		c.nodes[0].Load().coordinator.HandOver(t.Context(), func(context.Context) { c.elect(1) })
 		c.heal()
 		if got := (<-claimed).GetRecords(); len(got) != 1 || got[0].Attempt != 1 {

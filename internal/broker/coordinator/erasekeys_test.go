@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -26,7 +27,7 @@ func (d *session) requestErasure() {
 	d.t.Helper()
 	id := d.topicID("t")
 	d.alterTopic(map[string]string{"segment-age": "1s"})
-	pass(5 * time.Second)
+	virtual.Sleep(5 * time.Second)
 	_, err := d.Topics.Propose(d.t.Context(), catalog.EraseKeys{
 		Topic: id, Token: ident.NewIncarnation(), Requested: d.Now(), Keys: []catalog.KeyDigest{catalog.DigestKey(id, []byte("x"))},
 	})
@@ -40,7 +41,7 @@ func (c *cluster) eraseCopies() {
 		err := c.EraseCopies(c.t.Context(), c.topicID("t"), 1)
 		if err != nil {
 			c.t.Log(err)
-			pass(time.Second)
+			<-time.After(time.Second)
 		}
 		return err == nil
 	})
@@ -96,7 +97,7 @@ func TestKeyErasureRemovesEveryCopyAndNothingElse(t *testing.T) {
 				c.enqueue(0, "x secret leased")
 				c.failWith("secret in the state", 0, c.await(1)...)
 				c.claim(1, time.Hour)
-				pass(time.Second)
+				virtual.Sleep(time.Second)
 				prepare(c)
 				c.wantStored("secret letter", "secret large", "secret redriven", "secret of a retry", "secret delayed", "secret in chunks", "secret in the state")
 				c.requestErasure()
@@ -107,7 +108,7 @@ func TestKeyErasureRemovesEveryCopyAndNothingElse(t *testing.T) {
 				}
 				c.crash()
 				c.setPaused(false)
-				pass(time.Minute)
+				virtual.Sleep(time.Minute)
 				w.ackAll("b delayed", "x newer")
 				c.wantNoSecret()
 			})
@@ -120,7 +121,7 @@ func TestKeyErasureKeepsLeaseAndCopyOfJobInSamePage(t *testing.T) {
 		ids := c.enqueue(0, "a", "x secret")
 		c.failWith("first", 15*time.Second, c.await(2)...)
 		c.expireLog(ids[1])
-		pass(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		jobs := c.claim(2, time.Hour)
 		c.requestErasure()
 		c.eraseCopies()
@@ -167,7 +168,7 @@ func TestKeyErasureCoversKeysOfOlderReleases(t *testing.T) {
 		c.requestErasure()
 		c.wantStored("secret")
 		c.eraseCopies()
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		newWorker(c).ackAll("a")
 	})
 }
@@ -192,7 +193,7 @@ func TestKeyErasureStopsHalfWrittenDeadLetter(t *testing.T) {
 		c.wantStored("secret value")
 		c.eraseCopies()
 		close(arrive)
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		c.wantNoSecret()
 	})
 }
@@ -209,7 +210,7 @@ func TestKeyErasureSurvivesEachFault(t *testing.T) {
 		c.eraseCopies()
 		r.finish()
 		c.wantNoSecret()
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		if w.ackAll("b"); len(w.letters()) != 1 {
 			t.Errorf("the dead letters are %v", w.letters())
 		}

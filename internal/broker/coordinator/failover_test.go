@@ -6,6 +6,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -18,7 +19,7 @@ func (c *cluster) lease(value string) *quirev1.QueueRecord {
 
 // crashAndHeal gives background work the time to run into the current fault, and then restarts all nodes without it.
 func (c *cluster) crashAndHeal() {
-	pass(3 * time.Second)
+	<-time.After(3 * time.Second)
 	c.crash()
 	c.heal()
 }
@@ -88,7 +89,7 @@ func TestNackDelaySurvivesFailover(t *testing.T) {
 		m.DelayMs = 5000
 		ask[*quirev1.SettleResponse](c.session, wire.TypeSettleRequest, m)
 		c.crash()
-		pass(4 * time.Second)
+		virtual.Sleep(4 * time.Second)
 		c.want(c.claim(1, 0))
 		c.want(c.await(1), "a/2")
 	})
@@ -135,7 +136,7 @@ func TestFencedMemberStaysFencedAfterFailover(t *testing.T) {
 func TestHeartbeatOfExpiredMemberIsFenced(t *testing.T) {
 	withCluster(t, func(_ *testing.T, c *cluster) {
 		turn := c.joins(1).Turn
-		pass(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		m := &quirev1.SyncGroupRequest{Topic: "t", Group: "g", Member: 1, Turn: turn, HeardTurn: turn}
 		c.wantError(wire.TypeSyncGroupRequest, m, status.MemberFenced)
 	})
@@ -157,7 +158,7 @@ func TestTransactionOfExpiredMemberIsFenced(t *testing.T) {
 		c.createTargets()
 		c.produce("t", "a")
 		joined := c.joins(1)
-		pass(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		c.wantOutcome(byMember(memberAt(joined, 1, 1, 1), adding(1)), "member_fenced")
 		c.wantSum(0)
 	})
@@ -169,16 +170,16 @@ func TestQueuedTransactionsOfDeposedCoordinatorHaveNoEffect(t *testing.T) {
 		c.createTargets()
 		c.wantOutcome(withMessageID("starts the relay", adding(1)), "committed")
 		jobs := []*quirev1.QueueRecord{c.lease("a"), c.lease("b")}
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		c.intercept(func(op operation) error {
-			pass(time.Second)
+			<-time.After(time.Second)
 			op.apply()
 			return nil
 		})
 		outcomes := make(chan string, len(jobs))
 		for _, job := range jobs {
 			go func() { outcomes <- c.outcome(adding(100, job)) }()
-			pass(10 * latency)
+			virtual.Sleep(10 * latency)
 		}
 		c.heal()
 		c.elect(1)
@@ -210,7 +211,7 @@ func TestPauseHasUnknownOutcomeUntilAllPartsHaveIt(t *testing.T) {
 func TestIdleQueueKeepsItsStateAfterUnloading(t *testing.T) {
 	withCluster(t, func(_ *testing.T, c *cluster) {
 		c.settle(nack, c.lease("a"))
-		pass(6 * time.Minute)
+		virtual.Sleep(6 * time.Minute)
 		c.want(c.all(), "a/2")
 	})
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -103,9 +104,9 @@ func (l *lateWrites) kindOf(op operation) string {
 func (l *lateWrites) arriveInAnHour(when string, want ...string) {
 	l.c.t.Helper()
 	if l.crash {
-		pass(testscale.Pick(time.Minute, time.Hour))
+		<-time.After(testscale.Pick(time.Minute, time.Hour))
 	} else {
-		pass(time.Hour)
+		<-time.After(time.Hour)
 	}
 	l.arrive(when, want...)
 }
@@ -169,7 +170,7 @@ func (c *cluster) deleteQueue() {
 func (w *worker) catchUp() {
 	for range 12 {
 		w.describe()
-		pass(3 * time.Second)
+		<-time.After(3 * time.Second)
 	}
 }
 
@@ -215,7 +216,7 @@ func TestDeletionStopsWriteInFlight(t *testing.T) {
 		await()
 		c.deleteQueue()
 		release()
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		c.wantNoRecords("after the deletion")
 	})
 }
@@ -237,7 +238,7 @@ func TestMoveStopsWriteInFlight(t *testing.T) {
 				newWorker(c).catchUp()
 				before := c.recordVersions()
 				release()
-				pass(time.Second)
+				virtual.Sleep(time.Second)
 				if after := c.recordVersions(); len(before) == 0 || !maps.Equal(before, after) {
 					t.Errorf("the late write has changed the keys from %q to %q", before, after)
 				}
@@ -293,7 +294,7 @@ func TestInterruptedDeletionLeavesWholeQueueOrNone(t *testing.T) {
 			c.settle(reject, c.await(1)...)
 			c.readAll()
 			c.mustMove(uint32(crashAt % 2)) // hosted states and resident ones are deleted in different ways
-			pass(3 * time.Second)
+			virtual.Sleep(3 * time.Second)
 			var writes atomic.Int64
 			c.intercept(func(op operation) error {
 				if op.write && writes.Add(1) >= crashAt {
@@ -327,7 +328,7 @@ func TestDeletionContinuesOnceItsStoreResponds(t *testing.T) {
 		c.drop(operation.writesLetters)
 		c.wantError(wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: "q"}, status.Unknown)
 		c.heal()
-		pass(10 * time.Second)
+		virtual.Sleep(10 * time.Second)
 		c.wantNoRecords("after the outage")
 		c.wantError(wire.TypeDescribeQueueRequest, &quirev1.DescribeQueueRequest{Topic: "t", Queue: "q"}, status.ReaderNotFound)
 	})
@@ -367,7 +368,7 @@ func TestQueueOnFullDiskStoresDeadLettersAndIsDeleted(t *testing.T) {
 		d.produce("t", "a", "b")
 		jobs := d.all()
 		d.settle(reject, jobs[0])
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		written := make(chan error, 1)
 		for n := 0; status.CodeOf(err) != status.DiskFull; n++ {
 			b.Keys.WriteKey(leader.KeyWrite{Topic: "c", Key: fmt.Append(nil, n), Value: make([]byte, 8<<10)}, func(_ kv.KeyResult, err error) { written <- err })

@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -175,7 +176,7 @@ func TestLaggingMemberLosesKeys(t *testing.T) {
 		if err := c.commit(half, 1, turns[1], 1); err != nil {
 			t.Fatal(err)
 		}
-		pass(8 * time.Second)
+		virtual.Sleep(8 * time.Second)
 		if now := share(2); slices.Equal(now.KeyRanges(), otherHalf.KeyRanges()) {
 			t.Errorf("the lagging member still has %v", now.KeyRanges())
 		}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // Most keys are outside their own partitions, so their positions change with each split, while they have backlogs in the log.
@@ -24,12 +26,12 @@ func TestQueueDeliversEachJobOnceWhilePartitionsAreAdded(t *testing.T) {
 						if jobs := c.all(); len(jobs) > 0 {
 							c.retryAfter(time.Minute, jobs...)
 						}
-						if pass(time.Second); partitions == shardAt {
+						if virtual.Sleep(time.Second); partitions == shardAt {
 							w.shardQueue()
 						}
 					}
 					c.crash()
-					pass(time.Minute)
+					virtual.Sleep(time.Minute)
 					w.ackAll(want...)
 				})
 			})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // Consumers keep their leases across a planned restart, and can settle them with their old receipts.
@@ -81,7 +82,7 @@ func TestLeasesSurviveTransferOfStateStore(t *testing.T) {
 		c.plannedMove.Store(new(func(context.Context) {
 			c.plannedMove.Store(nil)
 			handedOver.Store(true)
-			pass(time.Second) // the ack arrives now, and must not make the old leader load the queue again
+			<-time.After(time.Second) // the ack arrives now, and must not make the old leader load the queue again
 			c.elect(1)
 		}))
 		eventually(t, "the handover", handedOver.Load)
@@ -96,23 +97,23 @@ func TestExtensionDuringSlowHandoverIsKept(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.produce("t", "a")
 		leased := c.claim(1, 10*time.Second)[0]
-		pass(2 * time.Second) // the claim's attempt count is saved
+		virtual.Sleep(2 * time.Second) // the claim's attempt count is saved
 		c.elect(0)
 		c.intercept(func(op operation) error {
 			if op.writesQueueState() {
-				pass(time.Second)
+				<-time.After(time.Second)
 			}
 			op.apply()
 			return nil
 		})
 		c.background.Go(func() {
-			pass(100 * time.Millisecond)
+			<-time.After(100 * time.Millisecond)
 			c.nodes[0].Load().coordinator.HandOver(t.Context(), func(context.Context) { c.heal() })
 		})
 		if !c.confirms(quirev1.SettleRequest_VERDICT_EXTEND, leased) {
 			t.Fatal("the extension failed")
 		}
-		if pass(15 * time.Second); !c.confirms(ack, leased) {
+		if virtual.Sleep(15 * time.Second); !c.confirms(ack, leased) {
 			t.Error("the lease has ended at its old deadline")
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -48,23 +49,23 @@ func TestHistoryFollowsQueueWithAndWithoutWorkers(t *testing.T) {
 	withCluster(t, func(_ *testing.T, c *cluster) {
 		c.produce("t", "a", "b")
 		leased := c.wantAll("a", "b")
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.settle(ack, leased...)
-		pass(7 * time.Minute) // the queue is unloaded
+		virtual.Sleep(7 * time.Minute) // the queue is unloaded
 		c.produce("t", "c")
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.produce("t", "d", "e")
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.wantHistory(queueHistory(), "gap", "2/2", "0", "1", "3")
 
 		c.resetQueue(1, true)
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.wantHistory(queueHistory(), "gap", "2/2", "0", "1", "3", "0")
 
 		c.deleteQueue()
 		c.wantError(wire.TypeReaderHistoryRequest, queueHistory(), status.ReaderNotFound)
 		c.wantAll("a", "b", "c", "d", "e")
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.wantHistory(queueHistory(), "gap", "5/5")
 	})
 }
@@ -73,11 +74,11 @@ func TestHistoryAfterCrashBeginsAtLastChange(t *testing.T) {
 	withCluster(t, func(_ *testing.T, c *cluster) {
 		c.produce("t", "a")
 		leased := c.wantAll("a")
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.settle(ack, leased...)
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.produce("t", "b")
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.crash()
 		c.wantHistory(queueHistory(), "gap", "0", "1")
 	})
@@ -95,10 +96,10 @@ func TestHistoryNoticesChangeInAnyShard(t *testing.T) {
 		values := oneEach('a', "")
 		c.produce("t", values...)
 		leased := c.wantAll(values...)
-		pass(3 * time.Minute)
+		virtual.Sleep(3 * time.Minute)
 		for _, value := range values[1:] {
 			c.settle(ack, leased[slices.IndexFunc(leased, func(r *quirev1.QueueRecord) bool { return string(r.Value) == value })])
-			pass(3 * time.Minute)
+			virtual.Sleep(3 * time.Minute)
 		}
 		if got := c.history(queueHistory()); len(got) < 3 || !slices.Equal(got[len(got)-3:], []string{"3/3", "2/2", "1/1"}) {
 			t.Errorf("the history is %q", got)
@@ -113,11 +114,11 @@ func TestHistoryOfKafkaGroupIsKeptByTopic(t *testing.T) {
 			c.produce(topic, "a", "b", "c")
 			c.kafka(c.kafkaCommit("", topic, 0), 0)
 		}
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.kafka(c.kafkaCommit("", "k", 2), 0)
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.produce("l", "d")
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.wantHistory(&quirev1.ReaderHistoryRequest{Topic: "k", Group: "g", Kafka: true}, "gap", "3", "1")
 		c.wantHistory(&quirev1.ReaderHistoryRequest{Topic: "l", Group: "g", Kafka: true}, "gap", "3", "4")
 	})
@@ -127,7 +128,7 @@ func TestUnchangedQueueIsNotMeasured(t *testing.T) {
 	withConfiguredCluster(t, coordinator.Config{SweepEvery: time.Hour}, func(t *testing.T, c *cluster) {
 		c.produce("t", "a", "b")
 		c.settle(ack, c.await(1)...)
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		var reads atomic.Int32
 		key := c.queueKey("q")
 		c.intercept(func(op operation) error {
@@ -137,14 +138,14 @@ func TestUnchangedQueueIsNotMeasured(t *testing.T) {
 			op.apply()
 			return nil
 		})
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		if n := reads.Load(); n != 0 {
 			t.Errorf("the state was accessed %d times", n)
 		}
 		c.settle(ack, c.await(1)...)
-		pass(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		before := reads.Load()
-		if pass(time.Minute); reads.Load() == before {
+		if virtual.Sleep(time.Minute); reads.Load() == before {
 			t.Error("the state was not read after a change")
 		}
 	})

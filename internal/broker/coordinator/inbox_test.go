@@ -24,6 +24,7 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/internal/state/schedule"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -140,7 +141,7 @@ func TestRedrivenJobIsDeliveredOnceAfterEachFault(t *testing.T) {
 			&quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{ids["a"], ids["b"]}, Redrive: true})
 		clear(w.settled)
 		w.ackAll("a", "b")
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		r.finish()
 		w.ackAll()
 		if jobs := w.claim(); len(jobs) > 0 || len(w.letters()) > 0 {
@@ -252,14 +253,14 @@ func TestDelayedJobsOfOlderReleaseMoveIntoRuns(t *testing.T) {
 		if c.awaitEmptyInbox(); !c.stores("retried") {
 			t.Error("the retry has not moved into a run")
 		}
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		jobs = c.all()
 		c.want(jobs, "retried/3", "a/1", "b/1", "c/1")
 		c.settle(ack, jobs...)
 
 		// From now on, the queue does not depend on the store of those keys.
 		c.produceDelayed(20*time.Second, "d")
-		pass(10 * time.Second)
+		virtual.Sleep(10 * time.Second)
 		c.crash()
 		c.drop(func(op operation) bool { return op.topic == statestore.Schedule })
 		c.readAll()
@@ -298,7 +299,7 @@ func TestDelayedJobsOfOlderReleaseCanBeControlled(t *testing.T) {
 		c.wantJob(runJob, ids[1], "waiting")
 		c.crashAndHeal()
 		c.settle(ack, c.wantAll("run")...)
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		c.want(c.await(10), "due/1")
 		c.wantAll()
 	})
@@ -321,7 +322,7 @@ func TestDueJobsOfOlderReleaseAreDeliveredWithoutSpaceForRuns(t *testing.T) {
 		if q := c.describe(); q.Depth != 1 || q.OverQuota != 1 {
 			t.Errorf("while the last job is not due: %v", q)
 		}
-		pass(90 * time.Second)
+		virtual.Sleep(90 * time.Second)
 		c.settle(ack, c.wantAll("c")...)
 		c.crashAndHeal()
 		c.wantAll()
@@ -340,7 +341,7 @@ func TestShardsTakeInOnlyTheirOwnKeys(t *testing.T) {
 			w := newWorker(c)
 			w.shardQueue()
 			c.heal()
-			pass(time.Minute)
+			virtual.Sleep(time.Minute)
 			w.ackAll(want...)
 			c.wantAll()
 			c.awaitEmptyInbox()
@@ -411,7 +412,7 @@ func TestLetterOfKeyedJobIsCountedAfterCrash(t *testing.T) {
 		c.crashAndHeal()
 		c.write(statestore.Schedule, key, nil)
 		c.describe()
-		pass(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		if q := c.describe(); q.Dead != 1 || q.Depth+q.Missed != 0 || len(c.dead()) != 1 {
 			t.Errorf("%d dead letters, and %v", len(c.dead()), q)
 		}
@@ -426,12 +427,12 @@ func TestStoredTransactionSupersedesKeyOfItsJob(t *testing.T) {
 		d.createTargets()
 		d.set("order", "none")
 		d.produceDelayed(time.Second, "a1")
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		old := d.storeUnderKeys()
 		d.rewriteState(old.state(1))
 		d = d.crash()
 		d.stall(adding(1, d.await(1)[0]))
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		d.rewriteState(func(s *rq.State) {
 			s.Forget(old.entries[0].Place)
 			s.Schedule.Superseded, s.Schedule.Migrated = nil, false

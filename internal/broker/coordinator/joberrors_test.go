@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -69,7 +70,7 @@ func TestErrorsFollowJobThroughRunsCrashesAndRedrive(t *testing.T) {
 		crash()
 		d.wantErrors(id, all[:1]...)
 		d.failWith("parked", 15*time.Second, claim("w2"))
-		if pass(time.Second); !d.stores("in memory") {
+		if virtual.Sleep(time.Second); !d.stores("in memory") {
 			t.Fatal("the errors are not in a run")
 		}
 		crash()
@@ -138,17 +139,17 @@ func TestErasureRemovesErrorsOfTrimmedJobsOnly(t *testing.T) {
 		d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MinBaseBytes: 1000})
 		d.create("t")
 		d.enqueue(0, "a", "b", "c")
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		between := d.Now()
 		id := d.enqueue(0, "d", "e")[0]
 		jobs := d.await(5)
 		d.failWith("secret in a run", time.Hour, jobs[0])
 		d.failWith("kept", 15*time.Second, jobs[3])
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		d.failWith("secret in a base", 0, jobs[1])
 		d.failWith("secret in memory", 0, jobs[2])
 		d.failWith(strings.Repeat("large ", 170), 0, jobs[4]) // from now on, the state is stored as deltas
-		pass(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		for leased := 0; leased < 4; {
 			for _, job := range d.await(4) {
 				if leased++; string(job.Value) == "b" {
@@ -197,7 +198,7 @@ func TestRetriesOfAllShardsAreGroupedByReason(t *testing.T) {
 		for i, job := range jobs {
 			d.failWith([]string{"down", "slow"}[i%2], []time.Duration{time.Hour, 9 * time.Second, time.Hour}[i%3], job)
 		}
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		want := map[string]uint64{"down": uint64(len(jobs)+1)/2 + 1, "slow": uint64(len(jobs)) / 2}
 		if got := d.retryReasons(); !maps.Equal(got, want) {
 			t.Errorf("the reasons are %v, want %v", got, want)

@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/replication/leader"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -139,7 +140,7 @@ func TestCanceledJobIsNeverDelivered(t *testing.T) {
 		next := d.await(10)
 		d.want(next, "a3/1")
 		d.settle(ack, next...)
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		d.wantJob(showJob, id, "done canceled")
 		d.close()
 		later := openAt(d.t, d.fs, 2*time.Hour)
@@ -260,7 +261,7 @@ func TestJobsAreFoundInEveryShard(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			pass(time.Second)
+			virtual.Sleep(time.Second)
 			d.settle(ack, d.wantAll(oneEach('a', "1")...)...)
 			d.wantJob(showJob, before[2], "done")
 			if q := d.describe(); q.Depth != 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -111,7 +112,7 @@ func TestDelayedJobCanBeCanceledAfterRetention(t *testing.T) {
 	withChanges(t, client.TopicLog, func(t *testing.T, x *changes) {
 		ids := x.enqueue(record.Record{Value: []byte("late"), NotBefore: time.Now().Add(24 * time.Hour)})
 		x.claim(1)
-		x.wait(10 * time.Minute)
+		virtual.Sleep(10 * time.Minute)
 		if _, err := x.c.Record(t.Context(), "t", ids[0]); status.CodeOf(err) != status.RecordNotFound {
 			t.Fatalf("the record is still in the log: %v", err)
 		}

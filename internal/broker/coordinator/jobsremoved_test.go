@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -19,7 +20,7 @@ import (
 func (c *cluster) expireLog(id string) {
 	c.t.Helper()
 	eventually(c.t, "retention", func() bool {
-		pass(time.Second)
+		<-time.After(time.Second)
 		return status.CodeOf(c.RecordByID(c.t.Context(), "t", id, func(*batch.Header, *batch.View) {})) == status.RecordNotFound
 	})
 }
@@ -68,7 +69,7 @@ func TestJobThatIsNotFoundWhileItIsParkedIsNotDelivered(t *testing.T) {
 		c.expireLog(id)
 		c.wantJob(cancelJob, id, "record_not_found")
 		resume()
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		if c.wantAll(); c.describe().Missed != 1 {
 			t.Errorf("queue = %v, want one missed job", c.describe())
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/kafkagroup"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -136,7 +137,7 @@ func TestKafkaGroupsAreSpread(t *testing.T) {
 			m.Group = fmt.Sprint("g", i)
 			c.kafka(m, 0)
 		}
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		for _, store := range statestore.StateTopics()[1:clusterSize] {
 			if len(c.contents(store)) == 0 {
 				t.Errorf("%s hosts no group", store)
@@ -190,7 +191,7 @@ func TestAbandonedKafkaGroupExpires(t *testing.T) {
 		reopen := func(d *session, ahead time.Duration) *session {
 			d.close()
 			d = openWith(t, fs, ahead, coordinator.Config{SweepEvery: 4 * time.Second})
-			pass(110 * time.Second)
+			<-time.After(110 * time.Second)
 			return d
 		}
 		d := open(t, fs)

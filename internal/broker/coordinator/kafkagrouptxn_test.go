@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/kafkagroup"
 	"github.com/quirelog/quire/internal/state/kafkatxn"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -89,7 +90,7 @@ func TestKafkaGroupResolvesTxnWithoutMarker(t *testing.T) {
 		}
 		d.beginWithOffset(groupTxn(1), 5, 0) // it has no entry, as after a late begin
 		for _, want := range []int{1, 0} {
-			pass(2500 * time.Millisecond)
+			virtual.Sleep(2500 * time.Millisecond)
 			if got := d.kafka(kafkaRequest(peerpb.KafkaGroupRequest_OP_SUMMARIZE, ""), 0).Txns; len(got) != want {
 				t.Fatalf("the open transactions are %v, want %d", got, want)
 			}

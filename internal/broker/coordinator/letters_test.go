@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // letterStores lists the stores that can hold dead letters in a test cluster.
@@ -174,10 +175,10 @@ func TestDeadLetterMigrationSurvivesEachFault(t *testing.T) {
 		_ = r.move(2)
 		w.settleLetter(ids, "b", true)
 		w.settleLetter(ids, "c", false)
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		w.ackAll("a", "b")
 		_ = r.move(0)
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		r.finish()
 		w.wantLetters(ids)
 		w.ackAll()
@@ -195,7 +196,7 @@ func TestShardsKeepDeadLettersDuringMigration(t *testing.T) {
 		w.settleLetter(ids, first[2], true)
 		w.ackAll(first[2])
 		ids = w.rejectAll(second...)
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		r.finish()
 		if w.wantLetters(ids); len(ids) != 5 {
 			r.t.Errorf("dead letters = %v, want 5", ids)
@@ -213,7 +214,7 @@ func TestShardsCountRedrivenJobsAfterCrash(t *testing.T) {
 		ids, redriven := w.rejectAll(values...), string(statestore.QueuePrefix(c.queueKey("q")))+"r"
 		c.intercept(func(op operation) error {
 			if !op.write && strings.HasPrefix(string(op.key), redriven) {
-				pass(300 * time.Millisecond) // the shards find the records later than they could save their states
+				<-time.After(300 * time.Millisecond) // the shards find the records later than they could save their states
 			}
 			op.apply()
 			return nil
@@ -307,7 +308,7 @@ func TestDeadLetterCountIsExactAfterCrash(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		w := newWorker(c)
 		ids := w.rejectAll("a", "b", "c")
-		pass(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		c.drop(func(op operation) bool {
 			return op.write && !op.writesLetters() && c.letterKeys()[statestore.SideStore(c.storeOf("q"))] < 3
 		})
@@ -323,9 +324,9 @@ func TestRecordThatDiesAgainAfterResetCountsOnce(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		newWorker(c).rejectAll("a")
 		mustRetry[wire.Message](c, wire.TypeResetQueueRequest, &quirev1.ResetQueueRequest{Topic: "t", Queue: "q", Id: 1})
-		pass(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		c.settle(reject, c.await(1)...)
-		pass(35 * time.Second)
+		virtual.Sleep(35 * time.Second)
 		if dead := c.describe().Dead; dead != 1 {
 			t.Errorf("the count is %d, want 1", dead)
 		}
@@ -336,7 +337,7 @@ func TestRestoredQueueFindsLettersThatMovedDuringBackup(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		w := newWorker(c)
 		ids := w.rejectAll("a", "b")
-		pass(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		states := c.snapshot()
 		c.mustMove(2)
 		c.awaitLettersIn(statestore.SideStore(2))

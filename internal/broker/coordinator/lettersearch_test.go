@@ -32,7 +32,7 @@ func (d *session) killInOrder(values ...string) map[string]string {
 		job := jobs[slices.IndexFunc(jobs, func(r *quirev1.QueueRecord) bool { return string(r.Value) == value })]
 		d.rejectWithReason("reason of "+value[len(value)-1:], job)
 		ids[value] = job.Id
-		pass(time.Second)
+		<-time.After(time.Second)
 	}
 	return ids
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestConcurrencyLimitHoldsThroughCrash(t *testing.T) {
@@ -21,7 +22,7 @@ func TestConcurrencyLimitHoldsThroughCrash(t *testing.T) {
 		}
 		began := time.Now()
 		go func() {
-			pass(1234 * time.Millisecond)
+			<-time.After(1234 * time.Millisecond)
 			c.settle(ack, held[0])
 		}()
 		if c.want(c.await(10), "c/1"); (time.Since(began) - 1234*time.Millisecond).Abs() > 20*time.Millisecond {
@@ -65,7 +66,7 @@ func TestShardsShareLimits(t *testing.T) {
 						if n := running.Add(1); n > 2 {
 							t.Errorf("%s=%s: %d jobs have started within a second", name, value, n)
 						}
-						pass(900 * time.Millisecond)
+						<-time.After(900 * time.Millisecond)
 						running.Add(-1)
 						d.settle(ack, jobs...)
 						done.Add(1)
@@ -97,7 +98,7 @@ func TestCrashingJobIsDeadLetteredAloneAcrossFailovers(t *testing.T) {
 			if !crashes && len(jobs) > 0 {
 				c.settle(ack, jobs...)
 			}
-			pass(4 * time.Second)
+			virtual.Sleep(4 * time.Second)
 			c.crash()
 		}
 		if dead := c.dead(); len(dead) != 1 || string(dead[0].Record.Value) != "bad" || dead[0].Record.Attempt != 5 {

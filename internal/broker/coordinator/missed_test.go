@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 var clearMissed = &quirev1.AlterQueueRequest{Topic: "t", Queue: "q", ClearMissed: true}
@@ -85,11 +86,11 @@ func TestRetentionIsReportedBeforeAndAfterItDeletes(t *testing.T) {
 		group := func() *quirev1.DescribeGroupResponse {
 			return ask[*quirev1.DescribeGroupResponse](d, wire.TypeDescribeGroupRequest, &quirev1.DescribeGroupRequest{Topic: "t", Group: "g"})
 		}
-		time.Sleep(7 * time.Second)
+		virtual.Sleep(7 * time.Second)
 		if risk := group().Retention; risk != nil {
 			t.Errorf("the risk is %v at 70%% of the retention", risk)
 		}
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		if risk := group().Retention; risk.GetPercent() != 80 || risk.Limit != "10s" || d.listed(false).Retention.GetPercent() != 80 {
 			t.Errorf("the risk is %v at 80%% of the retention", risk)
 		}
@@ -110,7 +111,7 @@ func TestLongestLeaseCoversOnlyCurrentDelivery(t *testing.T) {
 		d.produce("t", "a")
 		job := d.await(1)
 		for range 3 {
-			pass(time.Second)
+			virtual.Sleep(time.Second)
 			d.settle(quirev1.SettleRequest_VERDICT_EXTEND, job...)
 		}
 		if l := d.describe().LongestLease; l.GetExtensions() != 3 || l.HeldMs != 3000 {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/kv"
@@ -22,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/ownership"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -30,7 +30,7 @@ func withMovingQueue(t *testing.T, f func(t *testing.T, c *cluster, leased *quir
 	withConfiguredCluster(t, coordinator.Config{SweepEvery: time.Second, MinBaseBytes: 1}, func(t *testing.T, c *cluster) {
 		c.settle(ack, c.lease("acked"))
 		leased := c.lease("leased")
-		pass(2 * time.Second) // the claim's attempt count is saved
+		virtual.Sleep(2 * time.Second) // the claim's attempt count is saved
 		f(t, c, leased)
 	})
 }
@@ -168,7 +168,7 @@ func TestLeftoverOfMoveIsIgnoredAndRemoved(t *testing.T) {
 			}
 		}
 		for _, want := range []int{2, 1} {
-			if pass(62 * c.cfg.SweepEvery); c.hostedValues() != want {
+			if virtual.Sleep(62 * c.cfg.SweepEvery); c.hostedValues() != want {
 				t.Fatalf("found %d hosted values, want %d", c.hostedValues(), want)
 			}
 		}
@@ -212,7 +212,7 @@ func TestMovedQueueIsMeasuredHeldAndDeleted(t *testing.T) {
 			return d.node.Tenants.StoredBytes(t.Context(), d.node.Tenants.TopicsOf("default")) - d.Topics.StoredBytes(t.Context(), d.node.Tenants.TopicsOf("default"))
 		}
 		d.leaseMany("key", 1000) // large enough to be stored as a difference
-		tasks.Pause(t.Context(), 2*time.Second)
+		virtual.Sleep(2 * time.Second)
 		ask[*peerpb.MoveReaderResponse](d, coord.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Queue: "q", Store: 2})
 		id, _ := d.TopicID("t")
 		if _, open, err := d.RetentionHolds(t.Context(), id); err != nil || len(open) == 0 {
@@ -232,7 +232,7 @@ func TestMovedQueueIsMeasuredHeldAndDeleted(t *testing.T) {
 		d.close()
 
 		d = openWith(t, fs, 0, cfg)
-		tasks.Pause(t.Context(), 3*time.Second)
+		virtual.Sleep(3 * time.Second)
 		directory, _ := d.StateStore(t.Context(), statestore.Readers)
 		key := append(statestore.StatePrefix(statestore.QueueKind, id), "q"...)
 		entry, _ := directory.Get(t.Context(), key)
@@ -244,7 +244,7 @@ func TestMovedQueueIsMeasuredHeldAndDeleted(t *testing.T) {
 		if err := d.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
-		tasks.Pause(t.Context(), 3*time.Second)
+		virtual.Sleep(3 * time.Second)
 		host, _ := d.StateStore(t.Context(), statestore.StateTopics()[1])
 		hosted, _ := host.Get(t.Context(), statestore.HostedKey(key))
 		if entry, _ = directory.Get(t.Context(), key); entry.Found || hosted.Found {

@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -95,9 +96,9 @@ func TestUnreadableJobsArePostponedWithoutDelayingOthers(t *testing.T) {
 					t.Errorf("the requests took %v", took)
 				}
 				d.settle(ack, fresh[1])
-				pass(time.Minute)
+				virtual.Sleep(time.Minute)
 				heal()
-				pass(40 * time.Second)
+				virtual.Sleep(40 * time.Second)
 				if d.want(d.await(10), "a/2"); len(d.dead()) != 2 || d.describe().Holds != nil {
 					t.Errorf("dead letters are %v, and holds %v", d.dead(), d.describe().Holds)
 				}
@@ -111,7 +112,7 @@ func TestJobsInSlowBucketAreDelivered(t *testing.T) {
 		d.settle(nack, old[0])
 		d.want(d.claim(10, 0), "a/2")
 		d.settle(quirev1.SettleRequest_VERDICT_REJECT, old[1])
-		if pass(5 * time.Second); len(d.dead()) != 1 {
+		if virtual.Sleep(5 * time.Second); len(d.dead()) != 1 {
 			t.Error("the dead letter is missing")
 		}
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -80,7 +81,7 @@ func TestBlockedJobsAreListedInMemoryInRunsAndInLog(t *testing.T) {
 		d.enqueue(0, "a1", "b1", "a2", "b2")
 		d.retryAfter(time.Hour, d.claim(2, time.Hour)[0])
 		d.readAll()
-		pass(time.Minute) // the queue stops reading ahead
+		virtual.Sleep(time.Minute) // the queue stops reading ahead
 		d.enqueue(0, "a3", "c1", "b3", "d1", "c2")
 		d.enqueue(time.Hour, "e1")
 		d.enqueue(0, "e2", "d2")
@@ -96,7 +97,7 @@ func TestDueJobsInRunsAreListedAsReady(t *testing.T) {
 		d.enqueue(2*time.Minute, "a", "b")
 		d.enqueue(time.Hour, "c")
 		d.readAll()
-		pass(3 * time.Minute)
+		virtual.Sleep(3 * time.Minute)
 		d.wantListed(map[string]string{"ready": "a b", "delayed": "c"})
 	})
 }
@@ -108,7 +109,7 @@ func TestAllShardsListTheirJobs(t *testing.T) {
 		retrying, ready, delayed := oneEach('a', "1"), oneEach('a', "2"), oneEach('a', "3")
 		d.enqueue(0, retrying...)
 		d.retryAfter(time.Hour, d.wantAll(retrying...)...)
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		d.enqueue(0, ready...)
 		d.enqueue(time.Hour, delayed...)
 		d.wantListed(map[string]string{"retrying": sorted(retrying), "ready": sorted(ready), "delayed": sorted(delayed)})

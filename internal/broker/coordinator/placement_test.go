@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/replication/leader"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // produceTo appends to one partition, as a Kafka producer does. Each value starts with its key.
@@ -150,7 +151,7 @@ func TestShardsKeepOrderOfKafkaKeys(t *testing.T) {
 			retry.Receipts = append(retry.Receipts, r.Receipt)
 		}
 		ask[*quirev1.SettleResponse](d, wire.TypeSettleRequest, retry)
-		time.Sleep(5 * time.Second) // the retries move to a run
+		virtual.Sleep(5 * time.Second) // the retries move to a run
 		d.produceElsewhere(oneEach('a', "0"))
 		leased := d.wantAll(oneEach('a', "0")...)
 		d.cut()
@@ -162,7 +163,7 @@ func TestShardsKeepOrderOfKafkaKeys(t *testing.T) {
 			t.Error("a receipt from before the sharding was rejected")
 		}
 		d.settle(ack, d.wantAll(oneEach('a', "1")...)...)
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		d.drainInOrder(map[byte]int{}, 6)
 
 		// A redriven job waits for the job that holds its key.
@@ -198,7 +199,7 @@ func TestOrderedQueueOnPartitionsIsNotShardedDuringUpgrade(t *testing.T) {
 		for range 50 {
 			d.produceElsewhere(oneEach('a', ""))
 			d.settle(ack, d.wantAll(oneEach('a', "")...)...)
-			time.Sleep(20 * time.Millisecond)
+			virtual.Sleep(20 * time.Millisecond)
 		}
 		if n := len(d.describe().Brokers); n != 1 {
 			t.Errorf("the queue has %d shards", n)

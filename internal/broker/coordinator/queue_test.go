@@ -22,6 +22,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -475,7 +476,7 @@ func TestScheduleSurvivesRestart(t *testing.T) {
 		d.later("t", "later", 30*time.Minute)
 		d.want(d.claim(10, 0))
 		eventually(t, "two records in a run", func() bool { return d.delayedAtRest() == 2 && d.stores("later") })
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		d.close()
 		d = openAt(t, fs, 25*time.Minute)
 		first := d.await(10)

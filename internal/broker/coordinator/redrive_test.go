@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -231,7 +232,7 @@ func TestRedriveAfterQueueIsRecreated(t *testing.T) {
 		d.redrive(d.reject(d.await(1)...))
 		ask[*quirev1.DeleteReaderResponse](d, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: "q"})
 
-		pass(time.Millisecond) // the two dead letters differ only in their time
+		virtual.Sleep(time.Millisecond) // the two dead letters differ only in their time
 		original := d.await(2)
 		d.want(original, "a1/1")
 		d.redrive(d.reject(original...))
@@ -329,9 +330,9 @@ func TestIdleQueueKeepsNoRedrivenJobInMemory(t *testing.T) {
 		d.create("t")
 		d.produce("t", "a1")
 		dead := d.reject(d.wantAll("a1")...)
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		d.redrive(dead)
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		if used := d.ReadAheadBytes(); used != 0 {
 			t.Errorf("the idle queue has prefetched %d bytes", used)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // Each shard gets its rescued and redriven records back, and no copy outlives its job.
@@ -25,7 +26,7 @@ func TestShardedQueueOfCacheLeavesNoCopies(t *testing.T) {
 		d.produce("t", old...)
 		leased := d.wantAll(old...)
 		d.produce("t", current...)
-		time.Sleep(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		if err := d.Topics.Admin().CompactTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +42,7 @@ func TestShardedQueueOfCacheLeavesNoCopies(t *testing.T) {
 		d.wantAll() // each key still has a leased record
 		d.settle(ack, later...)
 		d.settle(ack, d.wantAll(old...)...)
-		time.Sleep(31 * time.Second)
+		virtual.Sleep(31 * time.Second)
 		d.wantAll()
 		d.awaitEmpty("_quire.dead")
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // A backup can catch a queue while it is handed over with its leases. The original cluster then issues further receipts
@@ -41,7 +42,7 @@ func TestClaimRereadsManyScheduledRecordsAndThenLog(t *testing.T) {
 		d.create("t")
 		d.produceDelayed(11*time.Second, slices.Repeat([]string{"late"}, n)...)
 		d.want(d.claim(1, 0))
-		<-time.After(12 * time.Second)
+		virtual.Sleep(12 * time.Second)
 		leased := d.await(n)
 		d.produce("t", "plain", "acked")
 		if leased = append(leased, d.await(2)...); len(leased) != n+2 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // untilSalvaged exceeds the time for which a queue waits for a lost page.
@@ -41,14 +42,14 @@ func TestOpenJobOfLostPageIsReadFromLog(t *testing.T) {
 		d.produce("t", "a", "b")
 		d.failAll(2, time.Minute)
 		d.readAll()
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		d.settle(ack, d.await(1)...) // stores b as an open record
 		d.deletePages(pagesByDue)
 		d.close()
 
 		d = openWith(t, fs, 0, coordinator.Config{})
 		d.readAll()
-		pass(untilSalvaged)
+		virtual.Sleep(untilSalvaged)
 		d.want(d.await(10), "b/2")
 	})
 }
@@ -64,7 +65,7 @@ func TestLostKeyIndexIsRebuilt(t *testing.T) {
 		if d.readAll(); d.describe().Holds.GetUnreadable() != 1 {
 			t.Fatalf("before the salvage: %v", d.describe())
 		}
-		pass(untilSalvaged)
+		virtual.Sleep(untilSalvaged)
 		if d.readAll(); d.describe().Holds.GetUnreadable() != 0 || d.describe().Depth != 2 {
 			t.Errorf("after the salvage: %v", d.describe())
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -205,7 +206,7 @@ func TestDelayedRecordsAreDeliveredOnceAcrossSharding(t *testing.T) {
 			}
 			// The count of delayed records is only an estimate after sharding, so list them.
 			eventually(t, "all in the schedule", func() bool { return len(d.all()) == 0 && len(d.peekAll(true)) == len(want) })
-			pass(time.Second)
+			virtual.Sleep(time.Second)
 			d.close()
 			d = openTrio(t, fs, 2*time.Hour)
 			var got []string

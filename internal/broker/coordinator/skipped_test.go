@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // blockHotKey leaves an ordered queue with 100 parked jobs of one key, and 200 more in the log.
@@ -20,7 +21,7 @@ func (d *session) blockHotKey() {
 	d.set("order", "key")
 	d.produce("t", slices.Repeat([]string{"h"}, 300)...)
 	d.retryAfter(time.Hour, d.await(1)...)
-	<-time.After(time.Second) // in virtual time, until the jobs are parked
+	virtual.Sleep(time.Second) // in virtual time, until the jobs are parked
 }
 
 // finishOthers produces and acknowledges 20 rounds of jobs with other keys.
@@ -41,7 +42,7 @@ func TestRetentionOfHotKeyIsReportedWithoutClaim(t *testing.T) {
 		}
 		d.blockHotKey()
 		d.finishOthers()
-		time.Sleep(7 * time.Second)
+		virtual.Sleep(7 * time.Second)
 		if got, listed := d.describe(), d.listed(true); got.Retention == nil || listed.Retention == nil {
 			t.Errorf("the queue is described as %v and listed as %v, want a risk", got, listed)
 		}

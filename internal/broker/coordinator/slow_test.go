@@ -20,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -202,7 +203,7 @@ func TestPurgeKeepsCancellationOfLaterJob(t *testing.T) {
 							}
 						}
 					}()
-					pass(500 * time.Millisecond)
+					<-time.After(500 * time.Millisecond)
 				}
 				op.apply()
 				return nil
@@ -331,7 +332,7 @@ func TestLateWritesOfShardsChangeNothingAfterTopicIsDeleted(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		for sweeps := 0; sweeps < 20 && len(c.contents(statestore.Readers)) > 0; sweeps++ {
-			pass(time.Minute) // a crash ends a sweep
+			virtual.Sleep(time.Minute) // a crash ends a sweep
 		}
 		late.arriveInAnHour("after the deletion", append(ordinaryWrites, statestore.SideStore(1)+": put page", statestore.SideStore(2)+": put page")...)
 		c.wantNoRecords("after the deletion")
@@ -457,11 +458,11 @@ func TestJobsOfLostPagesAreRecoveredOrMissed(t *testing.T) {
 				d.close()
 
 				d = openWith(t, fs, 0, coordinator.Config{})
-				pass(time.Minute)
+				virtual.Sleep(time.Minute)
 				if d.readAll(); d.describe().Holds.GetUnreadable() != n {
 					t.Fatalf("before the salvage: %v", d.describe())
 				}
-				pass(untilSalvaged)
+				virtual.Sleep(untilSalvaged)
 				seen := map[int]bool{}
 				d.each(n-c.missed, func(jobs []*quirev1.QueueRecord) {
 					for _, job := range jobs {

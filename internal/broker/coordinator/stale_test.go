@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -76,7 +77,7 @@ func TestFormerCoordinatorDoesNotReportDeletedPageAsLost(t *testing.T) {
 				}
 				c.resetQueue(1, true)
 				for len(c.pageKeys(0)) > 0 {
-					pass(10 * time.Millisecond)
+					virtual.Sleep(10 * time.Millisecond)
 				}
 				release()
 				asking.Wait()
@@ -110,7 +111,7 @@ func TestLateDeletionSparesNewQueueOfSameName(t *testing.T) {
 				deleting.Wait()
 
 				c.crash()
-				pass(time.Minute)
+				virtual.Sleep(time.Minute)
 				c.want(c.all(), "a/1", "b/2")
 			})
 		})
@@ -130,7 +131,7 @@ func TestRequestDuringDeletionDoesNotFindPagesMissing(t *testing.T) {
 		requests.Go(func() {
 			c.wantError(wire.TypePeekQueueRequest, &quirev1.PeekQueueRequest{Topic: "t", Queue: "q", Delayed: true}, status.ReaderNotFound)
 		})
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		release()
 		requests.Wait()
 	})

@@ -17,7 +17,7 @@ func (d *session) parkHeads(keys int) logreader.Start {
 	d.set("order", "key")
 	d.produceJobs(0, keys, keys, 0)
 	d.failAll(keys, time.Hour)
-	pass(time.Second)
+	<-time.After(time.Second)
 	return logreader.Start{Kind: logreader.StartTime, Time: d.Now()}
 }
 

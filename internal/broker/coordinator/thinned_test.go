@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func withPartition(t *testing.T, f func(*testing.T, *cluster)) {
@@ -26,13 +27,13 @@ func TestRedeliveryDoesNotTakeNeighbourOfSupersededJob(t *testing.T) {
 		ids := c.enqueue(0, "a1", "b1", "c1", "a2", "c2")
 		jobs := c.claim(5, time.Hour)
 		c.compactAway(ids[0])
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		c.wantJob(cancelJob, ids[2], "done canceled")
 		c.failWith("again", 0, jobs...)
 		c.want(c.all(), "b1/2", "a2/2", "c2/2")
 		c.wantJob(showJob, ids[0], "record_not_found")
 		c.wantJob(showJob, ids[1], "leased")
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		c.wantMissed(1, 3)
 	})
 }
@@ -61,7 +62,7 @@ func TestSupersededJobLeavesReadAhead(t *testing.T) {
 		ids := c.enqueue(0, "a1", "b1", "b2")
 		c.settle(ack, c.await(1)...)
 		c.compactAway(ids[1])
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		c.wantMissed(1, 1)
 		c.wantAll("b2")
 	})
@@ -73,7 +74,7 @@ func TestFirstClaimAfterLoadSkipsSupersededCopy(t *testing.T) {
 		c.readAll()
 		c.crash()
 		c.compactAway(ids[0])
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		c.wantAll("a2")
 	})
 }

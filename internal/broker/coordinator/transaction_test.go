@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/state/diagnosis"
 	"github.com/quirelog/quire/internal/state/outbox"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -141,18 +142,15 @@ func (d *txSession) stall(m *quirev1.CommitRequest) <-chan string {
 	d.broker.stalled.Store(true)
 	outcome := make(chan string, 1)
 	go func() { outcome <- d.outcome(m) }()
-	pass(100 * time.Millisecond)
+	<-time.After(100 * time.Millisecond)
 	return outcome
 }
-
-// pass lets simulated time pass.
-func pass(d time.Duration) { <-time.After(d) }
 
 // drain resumes deliveries, and checks that all entries disappear without a request.
 func (d *txSession) drain() {
 	d.t.Helper()
 	d.broker.stalled.Store(false)
-	pass(2 * time.Second)
+	virtual.Sleep(2 * time.Second)
 	store, err := d.StateStore(d.t.Context(), statestore.Readers)
 	if err != nil {
 		d.t.Fatal(err)
@@ -190,7 +188,7 @@ func TestReservedJobIsNotRedelivered(t *testing.T) {
 			t.Error("a reserved job must reject acks and nacks, and accept extensions")
 		}
 		d.wantOutcome(adding(6, job), "stale_receipt")
-		pass(2 * time.Second) // longer than the lease
+		virtual.Sleep(2 * time.Second) // longer than the lease
 		d.want(d.claim(10, 0))
 		d = d.crash()
 		d.want(d.claim(10, 0))
@@ -209,7 +207,7 @@ func TestCommittedJobIsNotRedeliveredAfterPowerFailure(t *testing.T) {
 			tx := adding(5, job)
 			d.wantOutcome(tx, "committed")
 			d.wantSum(5)
-			pass(after)
+			virtual.Sleep(after)
 			d = d.crash()
 			d.want(d.claim(10, 0))
 			d.drain()
@@ -224,7 +222,7 @@ func TestTransactionWithOneStaleReceiptHasNoEffect(t *testing.T) {
 	withTxSession(t, func(_ *testing.T, d *txSession) {
 		d.produce("t", "a1", "b1")
 		short, long := d.claim(1, time.Second)[0], d.claim(1, time.Hour)[0]
-		pass(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		d.wantOutcome(adding(1, long, short), "stale_receipt")
 		d.wantOutcome(adding(2, long), "committed")
 		d.wantOutcome(adding(2, long), "repeated")
@@ -258,7 +256,7 @@ func TestResetQueueDeliversReservedJobAgain(t *testing.T) {
 		d.stall(tx)
 		d.resetQueue(1, false)
 		d.want(d.claim(10, 0), "a1/1")
-		pass(time.Second) // the attempt is stored
+		virtual.Sleep(time.Second) // the attempt is stored
 		d = d.crash()
 		d.drain()
 		d.wantSum(5)
@@ -304,13 +302,13 @@ func TestQueueIsShardedOnlyWithoutReservedJobs(t *testing.T) {
 		d.produce("t", oneEach('a', "")...)
 		early := d.all()
 		d.stall(adding(1, early[0]))
-		pass(11 * time.Second) // its request times out, so that no request is in flight
+		virtual.Sleep(11 * time.Second) // its request times out, so that no request is in flight
 		d.broker.busy.Store(true)
 		keepBusy := func() (shards int) {
 			for i := 0; i < 20 && shards < 3; i++ {
 				d.produce("t", oneEach('A', "")...)
 				d.settle(ack, d.wantAll(oneEach('A', "")...)...)
-				pass(200 * time.Millisecond)
+				<-time.After(200 * time.Millisecond)
 				shards = len(d.describe().Brokers)
 			}
 			return shards
@@ -374,7 +372,7 @@ func TestReservedMemberKeepsItsKeys(t *testing.T) {
 		d.wantError(wire.TypeResetGroupRequest, &quirev1.ResetGroupRequest{Topic: "t", Group: "g"}, status.Overloaded)
 		d = d.crash()
 		wantNoKeys()
-		pass(11 * time.Second) // longer than a session
+		virtual.Sleep(11 * time.Second) // longer than a session
 		wantNoKeys()
 		_, _ = d.say(&quirev1.SyncGroupRequest{Member: 1, Leave: true})
 		wantNoKeys()
@@ -555,7 +553,7 @@ func TestPauseRejectsTransactionsUntilItLapses(t *testing.T) {
 		if left, after := pause(); unfinished != 1 || left != 0 || after != before {
 			t.Errorf("the pause reports %d and %q, and then %d and %q; want 1, then 0 and no activity", unfinished, before, left, after)
 		}
-		pass(4 * time.Second)
+		virtual.Sleep(4 * time.Second)
 		d.wantOutcome(withMessageID("b", adding(2)), "committed")
 		if _, after := pause(); after == before {
 			t.Errorf("activity is still %q after a transaction", after)

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/outbox"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -54,7 +55,7 @@ func TestMessageIDSurvivesRecreationOfFirstTopic(t *testing.T) {
 		d.wantOutcome(putThenAdd("stuck"), "repeated")
 
 		d.recreate("state", catalog.Cache)
-		pass(time.Minute) // until the sweep
+		virtual.Sleep(time.Minute) // until the sweep
 		d = d.crash()
 		d.wantOutcome(putThenAdd("stuck"), "repeated")
 		d.wantOutcome(putThenAdd("finished"), "repeated")

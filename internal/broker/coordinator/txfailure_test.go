@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // failing makes a transaction end its leases with a verdict.
@@ -22,7 +23,7 @@ func TestFailureCommitsOnceThroughCrashAndHandover(t *testing.T) {
 			d.produce("t", "a1")
 			tx := failing(verdict, 5*time.Second, adding(5, d.claim(1, time.Second)...))
 			d.stall(tx)
-			pass(2 * time.Second) // longer than the lease
+			virtual.Sleep(2 * time.Second) // longer than the lease
 			d = d.crash()
 			d.want(d.claim(10, 0))
 			d.Coordinator.HandOver(t.Context(), func(context.Context) {})
@@ -30,7 +31,7 @@ func TestFailureCommitsOnceThroughCrashAndHandover(t *testing.T) {
 			d.drain()
 			d.wantOutcome(tx, "repeated")
 			d.want(d.claim(10, 0))
-			pass(5 * time.Second)
+			virtual.Sleep(5 * time.Second)
 			d.want(d.claim(10, 0), next...)
 			if dead := d.dead(); len(dead) != 1-len(next) || next == nil && dead[0].Reason != "broken" {
 				t.Errorf("%v: the dead letters are %v", verdict, dead)

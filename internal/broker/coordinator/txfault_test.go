@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func (b *stallingBroker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
@@ -119,7 +120,7 @@ func TestDeposedCoordinatorCannotStoreEntry(t *testing.T) {
 		d.wantOutcome(withMessageID("starts the relay", adding(1)), "committed")
 		d.drain()
 		job := d.await(1)[0]
-		pass(time.Second) // the attempt is stored, so the coordinator has no reason to write again
+		virtual.Sleep(time.Second) // the attempt is stored, so the coordinator has no reason to write again
 		other := startCoordinator(rivalBroker{d.broker}, coordinator.Config{})
 		defer other.Close()
 		if _, err := other.Handle(t.Context(), wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q"}); err != nil {

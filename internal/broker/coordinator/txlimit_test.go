@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestMessageIDsCountAsStorageUntilTheirTopicsAreDeleted(t *testing.T) {
@@ -39,7 +40,7 @@ func TestMessageIDsCountAsStorageUntilTheirTopicsAreDeleted(t *testing.T) {
 			t.Errorf("%d message IDs count as %d bytes, %v; want at least 32 bytes each", marks, n, err)
 		}
 		d.deleteTopics("t", "sums")
-		pass(time.Minute) // until the sweep, which is before the marks expire
+		virtual.Sleep(time.Minute) // until the sweep, which is before the marks expire
 		if n, err := store.Count(t.Context(), []byte{statestore.MessageKind}); n != 1 || err != nil {
 			t.Errorf("%d marks are left, %v; want only the one of the other topic", n, err)
 		}
@@ -71,12 +72,12 @@ func TestFullKeyMemoryRejectsOnlyTransactionsThatAddKeys(t *testing.T) {
 		for _, size := range []int{3950, 3951} {
 			d.Keys.WriteKey(leader.KeyWrite{Topic: "filler", Key: make([]byte, size)}, func(kv.KeyResult, error) {})
 		}
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 
 		newKey := adding(100, jobs[1])
 		newKey.Effects[0].Key = []byte("new")
 		d.wantOutcome(newKey, "limit_reached")
-		pass(10 * time.Second) // a committed effect would count as stuck by now
+		virtual.Sleep(10 * time.Second) // a committed effect would count as stuck by now
 		d.wantOutcome(adding(2, jobs[1]), "committed")
 		d.wantOutcome(withMessageID("a", adding(4)), "committed")
 		d.wantSum(7)
@@ -90,16 +91,16 @@ func TestQueueReportsDeadLetterThatWaitsForKeyMemory(t *testing.T) {
 		d.produce("t", "a1")
 		jobs := d.all()
 		d.Keys.WriteKey(leader.KeyWrite{Topic: "filler", Key: make([]byte, 4000)}, func(kv.KeyResult, error) {})
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		d.settle(reject, jobs...)
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		if got := d.describe(); got.OverQuota != 1 || !strings.Contains(got.QuotaError, "memory for keys") {
 			t.Errorf("the queue is described as %v, want a record that waits for key memory", got)
 		}
 		if err := d.Topics.Admin().DeleteTopic(t.Context(), "filler"); err != nil {
 			t.Fatal(err)
 		}
-		pass(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		if got := d.describe(); got.OverQuota != 0 || got.Dead != 1 {
 			t.Errorf("the queue is described as %v, want a dead letter", got)
 		}
@@ -138,7 +139,7 @@ func TestFullKeyMemoryRejectsTransactionAndKeepsLeases(t *testing.T) {
 		jobs := d.all()
 		d.wantOutcome(adding(1, jobs[0]), "committed")
 		d.Keys.WriteKey(leader.KeyWrite{Topic: "filler", Key: make([]byte, 4000)}, func(kv.KeyResult, error) {})
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 
 		d.wantOutcome(adding(2, jobs[1]), "limit_reached")
 		d.wantOutcome(withMessageID("a", adding(100)), "limit_reached")
@@ -149,7 +150,7 @@ func TestFullKeyMemoryRejectsTransactionAndKeepsLeases(t *testing.T) {
 		if err := d.Topics.Admin().DeleteTopic(t.Context(), "filler"); err != nil {
 			t.Fatal(err)
 		}
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		d.wantOutcome(adding(4, jobs[2]), "committed")
 		d.wantSum(7)
 	})

@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -106,7 +107,7 @@ func (d *session) pageKeys(number int) (all [][]byte) {
 
 func (d *session) wantNoPages() {
 	d.t.Helper()
-	pass(5 * time.Second)
+	virtual.Sleep(5 * time.Second)
 	for number := range clusterSize {
 		if keys := d.pageKeys(number); len(keys) > 0 {
 			d.t.Errorf("side store %d still has %d pages", number, len(keys))
@@ -128,7 +129,7 @@ func TestExpiredLeasesWaitForBackoffOnDisk(t *testing.T) {
 		d.set("backoff", "30m")
 		d.produceJobs(0, rq.Window+1, 1, 0)
 		d.each(rq.Window, func([]*quirev1.QueueRecord) {})
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		d.want(d.await(10), fmt.Sprint(rq.Window, "/1"))
 	})
 }
@@ -155,7 +156,7 @@ func TestDueAndNewJobsTakeTurns(t *testing.T) {
 		d.produceJobs(0, n, 1, time.Minute)
 		d.readAll()
 		d.produceJobs(n, n, 1, 0)
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		due := 0
 		d.each(n/2, func(jobs []*quirev1.QueueRecord) {
 			for _, job := range jobs {
@@ -183,7 +184,7 @@ func TestLargeJobsWaitOnDisk(t *testing.T) {
 		}
 		for range 2 {
 			d.failAll(len(values), time.Minute)
-			pass(time.Minute)
+			virtual.Sleep(time.Minute)
 		}
 		if !d.stores(values[1]) {
 			t.Error("the jobs are not on disk")
@@ -211,7 +212,7 @@ func TestCorruptPagePostponesOnlyItsJobs(t *testing.T) {
 		if err != nil || store.Write(kv.Change{Key: key, Value: page.Value[1:]}) != nil {
 			t.Fatal(err)
 		}
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		d.produce("t", "new")
 		delivered := d.all()
 		q := d.describe()
@@ -245,7 +246,7 @@ func TestCorruptKeyIndexKeepsOrderAndIsReported(t *testing.T) {
 		if d.readAll(); d.describe().Holds.GetUnreadable() != 1 {
 			t.Errorf("%v", d.describe())
 		}
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		for _, want := range []string{"a1/2", "a2/1"} {
 			jobs := d.await(10)
 			d.want(jobs, want)
@@ -277,13 +278,13 @@ func TestWaitingJobsSurviveRetentionOrAreReported(t *testing.T) {
 		d.failAll(1, time.Minute)
 		d.readAll()
 		d.setPaused(true)
-		pass(10 * time.Second) // until no read is in flight
+		virtual.Sleep(10 * time.Second) // until no read is in flight
 		d.produceDelayed(time.Minute, "unread")
 		d.awaitRetention(3)
 		if q := d.describe(); q.Missed != 1 || q.Depth != 2 {
 			t.Errorf("a paused queue reports %v", q)
 		}
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		d.setPaused(false)
 		d.want(d.all(), "delayed/1", "retried/2")
 	})
@@ -308,19 +309,19 @@ func TestTrimRemovesWaitingJobsThatRetentionHasRemovedFromLog(t *testing.T) {
 	for _, kind := range []logreader.StartKind{logreader.StartEnd, logreader.StartTime} {
 		withShortRetention(t, func(t *testing.T, d *session) {
 			before := d.Now()
-			pass(time.Second)
+			virtual.Sleep(time.Second)
 			d.produce("t", "retried")
 			d.produceDelayed(time.Minute, "delayed")
 			d.failAll(1, time.Minute)
 			d.awaitRetention(2)
 			d.trimBefore(logreader.Start{Kind: logreader.StartTime, Time: before})
-			if pass(time.Second); d.describe().Depth != 2 {
+			if virtual.Sleep(time.Second); d.describe().Depth != 2 {
 				t.Errorf("a trim has removed later jobs: %v", d.describe())
 			}
 			d.trimBefore(logreader.Start{Kind: kind, Time: d.Now()})
 			d.wantNoPages()
 			d.wantMissed(2, 0)
-			pass(time.Minute)
+			virtual.Sleep(time.Minute)
 			d.wantAll()
 		})
 	}
@@ -329,12 +330,12 @@ func TestTrimRemovesWaitingJobsThatRetentionHasRemovedFromLog(t *testing.T) {
 func TestErasureRemovesTrimmedJobsFromRunsOfUnloadedQueue(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *session, fs vfs.FS) {
 		d.produceDelayed(time.Hour, "secret")
-		pass(time.Second)
+		virtual.Sleep(time.Second)
 		between := d.Now()
 		d.produceDelayed(time.Hour, "kept")
 		d.produceDelayed(20*time.Second, "leased")
 		d.readAll()
-		pass(20 * time.Second)
+		virtual.Sleep(20 * time.Second)
 		d.wantAll("leased")
 		d.close()
 		d = openWith(t, fs, 0, coordinator.Config{})
@@ -378,7 +379,7 @@ func TestRunsFollowMovedQueue(t *testing.T) {
 		if c.readAll(); len(c.pageKeys(0)) > 0 || len(c.pageKeys(1)) == 0 {
 			t.Errorf("the old side store has %d pages, and the new one %d", len(c.pageKeys(0)), len(c.pageKeys(1)))
 		}
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		c.settle(ack, c.wantAll("a", "b")...)
 		c.wantNoPages()
 	})
@@ -400,7 +401,7 @@ func TestShardsOfOrderedQueueDivideItsRuns(t *testing.T) {
 		if q := c.describe(); q.Depth != 3*keys || q.Delayed != keys || len(c.peekAll(true)) != keys {
 			t.Errorf("%v", q)
 		}
-		pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.ackInOrder(3*keys, keys)
 		c.wantNoPages()
 	})
@@ -414,11 +415,11 @@ func TestUnreadableJobsAreParkedWithoutPayloadsOnceWindowIsFull(t *testing.T) {
 		for some := range slices.Chunk(jobs, 1000) {
 			c.retryAfter(time.Minute, some...)
 		}
-		if pass(5 * time.Second); len(c.pageKeys(0)) == 0 {
+		if virtual.Sleep(5 * time.Second); len(c.pageKeys(0)) == 0 {
 			t.Error("no job was parked")
 		}
 		c.heal()
-		pass(time.Minute)
+		virtual.Sleep(time.Minute)
 		seen := map[int]bool{}
 		c.each(rq.Window, func(jobs []*quirev1.QueueRecord) {
 			for _, job := range jobs {
@@ -445,7 +446,7 @@ func TestRetryStaysInQueueUntilItsRunIsStored(t *testing.T) {
 func TestPagesAreDeletedOnlyAfterStateIsDurable(t *testing.T) {
 	withCluster(t, func(_ *testing.T, c *cluster) {
 		c.retryAfter(11*time.Second, c.lease("a"))
-		pass(11 * time.Second)
+		virtual.Sleep(11 * time.Second)
 		job := c.await(1)[0]
 		c.drop(operation.writesQueueState)
 		c.background.Go(func() { c.confirms(ack, job) })
@@ -468,7 +469,7 @@ func TestRetriesOnDiskSurviveEachFault(t *testing.T) {
 			if n == 1 && !failed[string(job.Value)] {
 				failed[string(job.Value)] = true
 				if w.settle(nack, job); key == 'b' {
-					pass(200 * time.Millisecond)
+					<-time.After(200 * time.Millisecond)
 					r.produce("t", "a3")
 					_ = r.move(1) // the fault may interrupt the move
 				}
@@ -490,7 +491,7 @@ func TestRedrivenJobWaitsForRetryOnDiskAndOutlivesTrim(t *testing.T) {
 		d.failAll(1, time.Minute)
 		d.readAll()
 		d.trimAll()
-		if pass(time.Minute); !d.stores("job") {
+		if virtual.Sleep(time.Minute); !d.stores("job") {
 			t.Error("the job is not in a run")
 		}
 		jobs := d.all()
@@ -516,7 +517,7 @@ func TestCachedPagesCountTowardsMemoryAndAreReleased(t *testing.T) {
 			if used := d.ReadAheadBytes(); used == 0 || used > limit/2 {
 				t.Errorf("the pages of the %s queue use %d bytes", state, used)
 			}
-			if pass(time.Minute); d.ReadAheadBytes() != 0 {
+			if virtual.Sleep(time.Minute); d.ReadAheadBytes() != 0 {
 				t.Errorf("a minute after the %s queue was read, it uses %d bytes", state, d.ReadAheadBytes())
 			}
 		}

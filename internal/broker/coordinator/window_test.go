@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // slowFetch is a broker whose first fetch blocks until the test releases it.
@@ -56,7 +57,7 @@ func TestDueRecordsAndFetchShareWindow(t *testing.T) {
 		d.delayed(rq.Window + 20)
 		d.want(d.claim(1, 0))
 		eventually(t, "all are in the schedule", func() bool { return d.delayedAtRest() == rq.Window+20 })
-		pass(2 * time.Second) // until they are in runs, and the state that lists those is stored
+		virtual.Sleep(2 * time.Second) // until they are in runs, and the state that lists those is stored
 		d.close()
 
 		slow := &slowFetch{begun: make(chan struct{}), on: make(chan struct{})}

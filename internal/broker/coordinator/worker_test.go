@@ -16,7 +16,7 @@ import (
 // retry repeats a request until it has a final response, as clients do.
 func retry[R wire.Message](c *cluster, t wire.Type, m wire.Message) (res R, err error) {
 	c.t.Helper()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); pass(100 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-time.After(100 * time.Millisecond) {
 		var response wire.Message
 		if response, err = c.Handle(c.t.Context(), t, m); err == nil {
 			return response.(R), nil
@@ -112,7 +112,7 @@ func (w *worker) keepBusy() {
 		}
 		return len(left) == 0
 	})
-	pass(700 * time.Millisecond)
+	<-time.After(700 * time.Millisecond)
 }
 
 func (w *worker) shardQueue() {

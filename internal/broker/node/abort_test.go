@@ -9,6 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -51,7 +52,7 @@ func TestAbortReleasesRequestThatWritesQueueState(t *testing.T) {
 		}()
 		synctest.Wait()
 		b.Abort()
-		if <-time.After(time.Second); len(acked) == 0 {
+		if virtual.Sleep(time.Second); len(acked) == 0 {
 			t.Fatal("the request still waits for its write, so it would keep the broker from closing")
 		}
 		if err := <-acked; err == nil {

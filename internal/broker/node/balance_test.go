@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // produceLarge appends a record of 10 kB.
@@ -159,14 +160,14 @@ func TestLargeRangeStaysSplitUntilTrimmed(t *testing.T) {
 			if i == 90 {
 				has("below the size", 1)
 			}
-			<-time.After(time.Second)
+			virtual.Sleep(time.Second)
 		}
-		<-time.After(15 * time.Minute)
+		virtual.Sleep(15 * time.Minute)
 		has("above the size, and idle for long,", 2)
 		if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "128KiB"}); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		has("after retention", 1)
 	})
 }
@@ -182,7 +183,7 @@ func TestManualSplitSurvivesLightLoad(t *testing.T) {
 			if err := produceLarge(b, "t", i); err != nil {
 				t.Fatal(err)
 			}
-			<-time.After(time.Second)
+			virtual.Sleep(time.Second)
 		}
 		if n := len(active(t, b, "t")); n != 2 {
 			t.Errorf("there are %d ranges, want 2", n)

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // sharedLog collects the lines of a broker's log.
@@ -45,7 +46,7 @@ func TestRestartedNodeRunsNoJobOnOldCatalog(t *testing.T) {
 		if _, err := topicT(t, m.Broker).SealSegments(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		sealed := topicT(t, m.Broker).Info().Ranges[0].Segments[0].ID
 		if err := m.LoseSegment(sealed); err != nil {
 			t.Fatal(err)
@@ -61,10 +62,10 @@ func TestRestartedNodeRunsNoJobOnOldCatalog(t *testing.T) {
 
 		c.configure = func(cfg *node.Config) { cfg.Bucket, cfg.Log = bucket, slog.New(slog.NewTextHandler(log, nil)) }
 		c.begin(2)
-		<-time.After(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		c.partition(&member{peer: "none"})
 		c.joined(2)
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		for line := range strings.Lines(log.String()) {
 			if strings.Contains(line, "topic=") {
 				t.Errorf("the node has worked on the deleted topic: %s", line)

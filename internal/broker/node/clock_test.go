@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -54,9 +55,6 @@ func (b *skewed) restart() {
 	})
 }
 
-// pass lets virtual time pass.
-func (*skewed) pass(d time.Duration) { <-time.After(d) }
-
 func (b *skewed) put(key string, w leader.KeyWrite) {
 	b.t.Helper()
 	w.Topic, w.Key, w.Value = "c", []byte(key), []byte(key)
@@ -90,7 +88,7 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 				// The log records the time at which x expires, and continues from there after a restart.
 				b.put("x", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(2*time.Second - time.Millisecond)}})
 				b.put("o", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(12 * time.Second)}})
-				b.pass(2 * time.Second)
+				virtual.Sleep(2 * time.Second)
 				b.expectKeys("xo", "-o")
 				if b.skew.Store(0); restart {
 					b.restart()
@@ -103,7 +101,7 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 					t.Fatal(err)
 				}
 				expectProduce(t, b.Broker, "c", records.Finish(), "appended")
-				b.pass(9 * time.Second)
+				virtual.Sleep(9 * time.Second)
 				b.expectKeys("xorap", "-orap")
 				page, err := b.Keys.ScanKeys(t.Context(), kv.KeyScan{Topic: "c"})
 				if err != nil || len(page.Items) != 4 {
@@ -115,7 +113,7 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 						t.Errorf("expiry of %s is off by %v, in a scan by %v: %v", listed.Key, read.Expiry.Sub(due), listed.Expiry.Sub(due), err)
 					}
 				}
-				b.pass(2 * time.Second)
+				virtual.Sleep(2 * time.Second)
 				b.expectKeys("xorap", "-----")
 			})
 		}
@@ -127,7 +125,7 @@ func TestValueReadAsExpiredStaysExpiredAfterRestart(t *testing.T) {
 	withSkew(t, time.Hour, func(_ *testing.T, b *skewed) {
 		const ttl = 10*time.Minute + 100*time.Millisecond // between two rounds of maintenance
 		b.put("x", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(ttl)}})
-		b.pass(ttl + time.Millisecond)
+		virtual.Sleep(ttl + time.Millisecond)
 		b.expectKeys("x", "-")
 		b.skew.Store(0)
 		b.restart()
@@ -139,9 +137,9 @@ func TestIdleLogThatIsAheadKeepsTimeAcrossRestart(t *testing.T) {
 	withSkew(t, year, func(_ *testing.T, b *skewed) {
 		b.put("k", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}})
 		b.skew.Store(0)
-		b.pass(30 * time.Second)
+		virtual.Sleep(30 * time.Second)
 		b.restart()
-		b.pass(35 * time.Second)
+		virtual.Sleep(35 * time.Second)
 		b.expectKeys("k", "-")
 	})
 }
@@ -157,7 +155,7 @@ func TestCacheRangeThatIsAheadIsNotMerged(t *testing.T) {
 		if err := b.Topics.Admin().MergeTopic(t.Context(), "c"); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("merge returned %v, want invalid_argument", err)
 		}
-		b.pass(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		if err := b.Topics.Admin().MergeTopic(t.Context(), "c"); err != nil {
 			t.Error(err)
 		}
@@ -170,16 +168,16 @@ func TestRetentionFollowsElapsedTimeAcrossClockSteps(t *testing.T) {
 			withSkew(t, 0, func(t *testing.T, b *skewed) {
 				produceAll(t, b.Broker, "t", []string{"before"})
 				b.skew.Store(int64(step))
-				b.pass(time.Second)
+				virtual.Sleep(time.Second)
 				if produceAll(t, b.Broker, "t", []string{"during"}); brief {
 					b.skew.Store(0)
 				}
-				b.pass(18 * time.Second)
+				virtual.Sleep(18 * time.Second)
 				b.expectRecords("before", "during")
 				produceAll(t, b.Broker, "t", []string{"after"})
-				b.pass(19 * time.Second)
+				virtual.Sleep(19 * time.Second)
 				b.expectRecords("after")
-				b.pass(3 * time.Second)
+				virtual.Sleep(3 * time.Second)
 				b.expectRecords()
 			})
 		}
@@ -191,9 +189,9 @@ func TestRetentionDeletesFutureRecordsAfterRestart(t *testing.T) {
 		produceAll(t, b.Broker, "t", []string{"future"})
 		b.skew.Store(0)
 		b.restart()
-		b.pass(19 * time.Second)
+		virtual.Sleep(19 * time.Second)
 		b.expectRecords("future")
-		b.pass(4 * time.Second)
+		virtual.Sleep(4 * time.Second)
 		b.expectRecords()
 	})
 }
@@ -209,15 +207,15 @@ func TestTieringFollowsElapsedTimeAcrossClockSteps(t *testing.T) {
 			b.write(2)
 			skew.Add(int64(step))
 			b.expectStates("uu")
-			time.Sleep(10 * time.Second)
+			virtual.Sleep(10 * time.Second)
 			b.expectStates("ru")
 
 			if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(tierSettle)
+			virtual.Sleep(tierSettle)
 			skew.Add(int64(step))
-			if time.Sleep(tierSettle); len(b.storedKeys()) != 2 {
+			if virtual.Sleep(tierSettle); len(b.storedKeys()) != 2 {
 				t.Fatalf("the bucket has %v within the grace period", b.storedKeys())
 			}
 			b.expectNoStrayObjects()

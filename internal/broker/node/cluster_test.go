@@ -18,12 +18,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // testCluster is an in-process cluster.
@@ -288,7 +288,7 @@ func TestClusterSurvivesPowerLoss(t *testing.T) {
 		create(t, c.nodes[0].Broker, "strong", nil)
 		create(t, c.nodes[0].Broker, "weak", map[string]string{"fsync": "never"})
 		produceAll(t, c.nodes[1].Broker, "strong", numbers(0, 20))
-		tasks.Pause(t.Context(), 5*time.Second)                  // the nodes finish joining, which syncs their disks
+		virtual.Sleep(5 * time.Second)                           // the nodes finish joining, which syncs their disks
 		produceAll(t, c.nodes[1].Broker, "weak", numbers(0, 20)) // written last, because any later sync would make it durable
 		_, end := readAll(t, c.nodes[2].Broker, "weak", logreader.Start{}, 0)
 		var images []*faultfs.FS

@@ -11,11 +11,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -64,7 +64,7 @@ func TestFullCacheEvictsLeastRecentlyWrittenKeys(t *testing.T) {
 				t.Fatalf("the index takes %d bytes after %d keys", used, i)
 			}
 		}
-		tasks.Pause(t.Context(), 2*time.Second)
+		virtual.Sleep(2 * time.Second)
 		oldest := offered
 		for oldest > 0 && value(t, b, "c", scatteredKey(oldest-1)) == "v" {
 			oldest--
@@ -95,7 +95,7 @@ func TestEvictionSparesKeyWithUncommittedWrite(t *testing.T) {
 		putUntilFull(t, b, "t")
 		alterT(t, b, "when-full", "evict")
 		put(t, b, "t", scatteredKey(0), "newest") // starts the eviction, before it commits
-		tasks.Pause(t.Context(), 2*time.Second)
+		virtual.Sleep(2 * time.Second)
 		if oldest, second := value(t, b, "t", scatteredKey(0)), value(t, b, "t", scatteredKey(1)); oldest != "newest" || second != "-" {
 			t.Errorf("the rewritten key has %q and the next one %q, want only the latter evicted", oldest, second)
 		}
@@ -110,11 +110,11 @@ func TestIdleEvictingCacheGivesWayToOthers(t *testing.T) {
 		for i := range 270 {
 			put(t, b, "idle", scatteredKey(i), "v")
 		}
-		tasks.Pause(t.Context(), time.Minute)
+		virtual.Sleep(time.Minute)
 		if n := putUntilFull(t, b, "strict"); n != 320 {
 			t.Errorf("the cache that rejects got %d keys, want all 320", n)
 		}
-		tasks.Pause(t.Context(), 20*time.Second)
+		virtual.Sleep(20 * time.Second)
 		if used := b.Topics.KeyIndexBytes() / keyBytes; used > 340 || value(t, b, "idle", scatteredKey(269)) != "v" {
 			t.Errorf("%d keys are indexed, want 320 and the 20 newest of the idle cache", used)
 		}
@@ -132,9 +132,9 @@ func TestTenantCannotFillKeyMemoryOfAnother(t *testing.T) {
 			}
 			createKeyed(t, b, name+"/default/c", catalog.Cache)
 		}
-		tasks.Pause(t.Context(), 2*time.Second)
+		virtual.Sleep(2 * time.Second)
 		acme := putUntilFull(t, b, "acme/default/c")
-		tasks.Pause(t.Context(), 2*time.Second)
+		virtual.Sleep(2 * time.Second)
 		if beta := putUntilFull(t, b, "beta/default/c"); beta != 50 || acme < 100 {
 			t.Errorf("acme got %d keys and beta %d, want at least 100 and the guaranteed 50", acme, beta)
 		}
@@ -149,7 +149,7 @@ func TestBusyCachePurgesExpiredKeysBetweenTicks(t *testing.T) {
 			if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte(scatteredKey(i)), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(2100 * time.Millisecond)}}); err != nil {
 				t.Fatalf("key %d: %v", i, err)
 			}
-			tasks.Pause(t.Context(), 5*time.Millisecond)
+			virtual.Sleep(5 * time.Millisecond)
 		}
 	})
 }

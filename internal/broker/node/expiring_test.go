@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // The segments have the default size of 1 GiB, so only an early roll lets the expired values go. The log must not have to
@@ -28,14 +29,14 @@ func TestCacheOfShortLivedValuesStaysSmall(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		time.Sleep(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		put(t, b, "c", "permanent", "v")
-		time.Sleep(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		d, err := b.Health.DescribeTopic(t.Context(), "c")
 		if err != nil || d.Keys.Reclaimable < leader.MinDeadBytes {
 			t.Fatalf("after 4s the usage is %+v, want the expired values dead and sealed: %v", d.Keys, err)
 		}
-		if time.Sleep(9 * time.Second); bytesOf(t, b, "c") > 64<<10 || value(t, b, "c", "permanent") != "v" {
+		if virtual.Sleep(9 * time.Second); bytesOf(t, b, "c") > 64<<10 || value(t, b, "c", "permanent") != "v" {
 			t.Errorf("after the grace period the log has %d bytes", bytesOf(t, b, "c"))
 		}
 	})

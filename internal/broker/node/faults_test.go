@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -226,7 +227,7 @@ func TestClockJumpDeletesNothing(t *testing.T) {
 		produceAll(t, b, "t", numbers(20, 30))
 		for range 5 {
 			produceAll(t, b, "t", []string{"tick"})
-			<-time.After(20 * time.Millisecond) // two maintenance ticks
+			virtual.Sleep(20 * time.Millisecond) // two maintenance ticks
 		}
 		got, _ := readAll(t, b, "t", logreader.Start{}, 0)
 		same(t, got[:30], numbers(0, 30))

@@ -22,6 +22,7 @@ import (
 	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -90,7 +91,7 @@ func withStoppedCluster(t *testing.T, level feature.Level, f func(t *testing.T, 
 		c.grow(3)
 		create(t, c.nodes[0].Broker, "t", nil)
 		produceAll(t, c.nodes[0].Broker, "t", numbers(0, 1))
-		<-time.After(5 * time.Second) // until all are voters
+		virtual.Sleep(5 * time.Second) // until all are voters
 		listed := make([]*catalog.Node, len(c.nodes))
 		for _, n := range c.nodes[0].Topics.Nodes() {
 			listed[n.Name[1]-'0'] = n
@@ -166,9 +167,9 @@ func TestOldNodeIsKeptOut(t *testing.T) {
 				c.begin(0)
 				c.start(1)
 				c.joined(0)
-				<-time.After(2 * time.Second)
+				virtual.Sleep(2 * time.Second)
 				old := c.startOld(listed[2], listed[0], listed[1])
-				<-time.After(5 * time.Second)
+				virtual.Sleep(5 * time.Second)
 				if why, _ := old.refusal.Load().(string); !strings.Contains(why, "no longer admits") {
 					t.Errorf("the old node was told %q", why)
 				}

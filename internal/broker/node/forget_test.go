@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -29,7 +30,7 @@ func TestLostNodeIsForgottenOnceUnused(t *testing.T) {
 		create(t, s.brokers["n3"], "only", map[string]string{"replicas": "1"})
 		sealSegments(t, s.brokers["n3"], "only", 1)
 		s.stop("n3")
-		tasks.Pause(t.Context(), 3*time.Second)
+		virtual.Sleep(3 * time.Second)
 		if err := b.Nodes.ForceRemoveNode(t.Context(), "n3"); err != nil {
 			t.Fatal(err)
 		}
@@ -88,13 +89,13 @@ func TestFailedCopyIsRetriedWhenLinkReturns(t *testing.T) {
 		if _, err := source.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"replicas": "2"}); err != nil {
 			t.Fatal(err)
 		}
-		for began := time.Now(); s.logged("at=n3", "failed to copy missing segment") < 5; tasks.Pause(t.Context(), time.Second) {
+		for began := time.Now(); s.logged("at=n3", "failed to copy missing segment") < 5; virtual.Sleep(time.Second) {
 			if time.Since(began) > 3*time.Minute {
 				t.Fatal("the copy did not fail five times")
 			}
 		}
 		broken.Store(false) // the next attempt is 16 s away
-		tasks.Pause(t.Context(), 4*time.Second)
+		virtual.Sleep(4 * time.Second)
 		if missing := copier.Missing(); len(missing) > 0 {
 			t.Fatalf("segments %v are still missing", missing)
 		}

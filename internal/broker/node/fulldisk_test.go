@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -94,7 +95,7 @@ func (c *fullCache) takeFreeSpace() {
 
 func (c *fullCache) expectWritesAfter(wait time.Duration) {
 	c.t.Helper()
-	<-time.After(wait)
+	virtual.Sleep(wait)
 	if err := c.write(c.put(-1, 0))[0].Err; err != nil {
 		c.t.Fatal(err)
 	}
@@ -168,7 +169,7 @@ func deleteAllKeysOfFullCache(t *testing.T) {
 func TestFullDiskServesAndFreesExpiredValues(t *testing.T) {
 	withFullCache(t, time.Second, 1, func(t *testing.T, c *fullCache) {
 		c.takeFreeSpace()
-		if <-time.After(1100 * time.Millisecond); c.has(0) {
+		if virtual.Sleep(1100 * time.Millisecond); c.has(0) {
 			t.Error("an expired key exists")
 		}
 		c.expectWritesAfter(30 * time.Second)
@@ -205,7 +206,7 @@ func TestIdleRangeWritesSnapshotThatFullDiskRejected(t *testing.T) {
 			expectProduce(t, c.Broker, "t", b.Finish(), "appended")
 		}
 		c.takeFreeSpace()
-		<-time.After(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		topic := topicT(t, c.Broker)
 		if _, err := topic.SealSegments(t.Context()); err != nil {
 			t.Fatal(err)
@@ -214,7 +215,7 @@ func TestIdleRangeWritesSnapshotThatFullDiskRejected(t *testing.T) {
 			info := topic.Info()
 			return topic.ProducerStateSurvives(info, info.Ranges[0], info.Ranges[0].Open.Base)
 		}
-		if <-time.After(5 * time.Second); survives() {
+		if virtual.Sleep(5 * time.Second); survives() {
 			t.Fatal("the full disk has accepted the snapshot")
 		}
 		c.disk.SetCapacity(0)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // overwritten returns a broker on which one key of cache c was overwritten with the given number of 1 kB
@@ -23,18 +24,18 @@ func overwritten(t *testing.T, values int) *node.Broker {
 	for i := range values {
 		put(t, b, "c", "k", fmt.Sprintf("%01000d", i))
 	}
-	time.Sleep(time.Second)
+	virtual.Sleep(time.Second)
 	return b
 }
 
 func TestCompactionWaitsForGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := overwritten(t, 150)
-		time.Sleep(8 * time.Second)
+		virtual.Sleep(8 * time.Second)
 		if changes, _ := read(t, b, "c", "", 1000); len(changes) != 150 {
 			t.Errorf("after 9s a reader got %d changes, want 150", len(changes))
 		}
-		time.Sleep(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		if n := bytesOf(t, b, "c"); n > 64<<10 {
 			t.Errorf("after 11 s the log has %d bytes", n)
 		}
@@ -55,7 +56,7 @@ func TestManualCompactionSkipsGracePeriod(t *testing.T) {
 		if err := b.Topics.Admin().CompactTopic(t.Context(), "c"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		if n := bytesOf(t, b, "c"); n > 4<<10 {
 			t.Errorf("the log has %d bytes", n)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -180,7 +181,7 @@ func TestLongUploadIsRememberedByRangesThatItLeft(t *testing.T) {
 				if err := u.Append(sequences(h, line, line, fmt.Sprint("key", min(line, 10)))); err != nil {
 					t.Fatal(err)
 				}
-				time.Sleep(10 * time.Second)
+				virtual.Sleep(10 * time.Second)
 			}
 		}
 		if got, _ := readAll(t, b, "t", logreader.Start{}, 0); len(got) != lines {

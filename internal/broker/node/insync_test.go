@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // awaitInSync waits for a node as a rolling upgrade does, and returns the cluster's status at that moment.
@@ -114,7 +115,7 @@ func TestInSyncNeedsMajorityButNotDeadNodes(t *testing.T) {
 		s.stop("n1", "n2", "n3")
 
 		s.start("n2")
-		tasks.Pause(t.Context(), 2*time.Second)
+		virtual.Sleep(2 * time.Second)
 		limited, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if ready, inSync := s.brokers["n2"].Ready(), s.brokers["n2"].Health.InSync(limited); ready != nil || inSync == nil {
@@ -138,7 +139,7 @@ func TestNodeInSyncIgnoresCopiesOfOtherNodes(t *testing.T) {
 		s.joined("n1", "n2", "n3")
 		s.awaitInSync("n1")
 		s.stop("n3")
-		tasks.Pause(t.Context(), 5*time.Second)
+		virtual.Sleep(5 * time.Second)
 		for _, name := range someTopics(t, s.brokers["n1"], 3) {
 			if err := s.brokers["n1"].Topics.Admin().SplitTopic(t.Context(), name, nil); err != nil { // seals a segment that n3 lacks
 				t.Fatal(err)

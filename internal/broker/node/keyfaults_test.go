@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -27,7 +27,7 @@ func (s *site) startWithCache() {
 	s.joined("a", "b", "c")
 	createKeyed(s.t, s.brokers["a"], "c", catalog.Cache)
 	put(s.t, s.brokers["a"], "c", "k", "v")
-	tasks.Pause(s.t.Context(), time.Second)
+	virtual.Sleep(time.Second)
 }
 
 func firstRange(t *testing.T, b *node.Broker) *topics.Range {
@@ -76,7 +76,7 @@ func TestKeyBatchWaitsOnceForEachUnavailableRange(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.stop("b", "c")
-		tasks.Pause(t.Context(), 10*time.Second)
+		virtual.Sleep(10 * time.Second)
 		var keys []string
 		var ops []leader.KeyWrite
 		for i := range 40 {

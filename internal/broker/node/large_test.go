@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 var brokerCount = flag.Int("brokers", 100, "number of brokers in TestManyBrokersSurviveLossOfSeveral")
@@ -127,7 +128,7 @@ func TestManyBrokersSurviveLossOfSeveral(t *testing.T) {
 			}
 		})
 		s.crash(victims)
-		tasks.Pause(t.Context(), 2*time.Second) // the crash is detected, so that no write has an unknown outcome
+		virtual.Sleep(2 * time.Second) // the crash is detected, so that no write has an unknown outcome
 		concurrently(topics, func(i int) {
 			if err := produce(survivor(i), fmt.Sprint("t", i), "second"); err != nil {
 				t.Errorf("topic %d without %d nodes: %v", i, len(victims), err)

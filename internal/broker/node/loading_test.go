@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -66,11 +67,11 @@ func TestWriteSucceedsIfRetentionInterruptsRecovery(t *testing.T) {
 			_, err := appendIf(b, "t", keyindex.Condition{IfAbsent: true}, keyed("0", "again"))
 			appended <- err
 		}()
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "65536"}); err != nil {
 			t.Error(err)
 		}
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		resume()
 		if err := <-appended; err != nil {
 			t.Errorf("append of a key that retention has deleted: %v", err)

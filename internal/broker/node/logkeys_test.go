@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/outbox"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -81,7 +82,7 @@ func TestIndexedLogServesCacheOperationsAndKeepsHistory(t *testing.T) {
 			t.Fatal(err)
 		}
 		writeLogKey(t, b, "expiring", leader.KeyWrite{Value: []byte("2"), Expiry: keyindex.Expiry{Keep: true}}, "")
-		tasks.Pause(t.Context(), time.Second)
+		virtual.Sleep(time.Second)
 		for _, m := range c.nodes {
 			expectLogKeys(t, m.Broker, keys, "appended=a long value", "expiring=2", "once=1")
 		}
@@ -92,7 +93,7 @@ func TestIndexedLogServesCacheOperationsAndKeepsHistory(t *testing.T) {
 		if err := first.Close(); err != nil {
 			t.Fatal(err)
 		}
-		tasks.Pause(t.Context(), 3*time.Second)
+		virtual.Sleep(3 * time.Second)
 		if !writeLogKey(t, b, "once", once, "").Repeated {
 			t.Error("the new leader applied a message ID again")
 		}
@@ -110,7 +111,7 @@ func TestAppendConditionCountsDeletedAndExpiredRecords(t *testing.T) {
 		createIndexed(t, b)
 		for key, last := range map[string]leader.KeyWrite{"deleted": {Change: leader.KeyDelete}, "expired": {Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Second)}}} {
 			version := writeLogKey(t, b, key, last, "").Version
-			tasks.Pause(t.Context(), time.Minute) // a cache would have purged the key
+			virtual.Sleep(time.Minute) // a cache would have purged the key
 			writeLogKey(t, b, key, leader.KeyWrite{Condition: keyindex.Condition{IfVersion: version}}, status.ConditionFailed)
 			_, err := appendIf(b, "t", keyindex.Condition{IfAbsent: true}, keyed(key, "v"))
 			if status.CodeOf(err) != status.ConditionFailed || !strings.Contains(err.Error(), version) {
@@ -120,7 +121,7 @@ func TestAppendConditionCountsDeletedAndExpiredRecords(t *testing.T) {
 				t.Errorf("append to the %s key at its last version: %v", key, err)
 			}
 			writeLogKey(t, b, key, last, "")
-			tasks.Pause(t.Context(), 2*time.Second)
+			virtual.Sleep(2 * time.Second)
 			writeLogKey(t, b, key, leader.KeyWrite{Condition: keyindex.Condition{IfAbsent: true}}, "")
 		}
 	})
@@ -142,7 +143,7 @@ func TestRemovedKeysOfIdleLogLeaveMemoryOfAllReplicas(t *testing.T) {
 		writeKeys(t, b, 70, leader.KeyWrite{Topic: "t", Value: []byte("old")})
 		_, cursor := readAll(t, b, "t", logreader.Start{}, 0)
 		put(t, b, "t", "kept", "v")
-		tasks.Pause(t.Context(), time.Second)
+		virtual.Sleep(time.Second)
 		for _, m := range c.nodes { // builds the followers' indexes
 			if v, err := m.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "t", Key: []byte("0"), By: topics.Stale}); !v.Found {
 				t.Fatalf("the stale read found nothing, error %v", err)
@@ -166,12 +167,12 @@ func TestTrimFreesFullKeyMemoryOfLog(t *testing.T) {
 		b := open(t, vfs.NewMem(), everySecond, func(c *node.Config) { c.KeyIndexBytes = 650 })
 		createIndexed(t, b)
 		writeKeys(t, b, 10, leader.KeyWrite{Topic: "t"})
-		tasks.Pause(t.Context(), 2*time.Second)
+		virtual.Sleep(2 * time.Second)
 		writeKeys(t, b, 10, leader.KeyWrite{Topic: "t", Change: leader.KeyDelete})
 		writeLogKey(t, b, "new", leader.KeyWrite{Change: leader.KeyDelete}, status.LimitReached) // the tombstone would stay
 		writeLogKey(t, b, "new", leader.KeyWrite{}, status.LimitReached)
 		trimBefore(t, b, logreader.Start{Kind: logreader.StartEnd})
-		tasks.Pause(t.Context(), 2*time.Second)
+		virtual.Sleep(2 * time.Second)
 		writeLogKey(t, b, "new", leader.KeyWrite{}, "")
 	})
 }

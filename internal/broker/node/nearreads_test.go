@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // peerMeter counts the bytes that a broker receives from one peer, and can delay the large responses.
@@ -50,7 +51,7 @@ func startNearReader(t *testing.T, c *testCluster) *nearReader {
 			t.Fatal(err)
 		}
 	}
-	<-time.After(time.Second)
+	virtual.Sleep(time.Second)
 	r, meters := &nearReader{t: t}, map[string]*peerMeter{}
 	for i := range r.from {
 		meters[c.nodes[i].peer] = &r.from[i]
@@ -66,7 +67,7 @@ func startNearReader(t *testing.T, c *testCluster) *nearReader {
 		}
 	}
 	c.startInZones("b")
-	<-time.After(time.Second)
+	virtual.Sleep(time.Second)
 	r.broker = c.nodes[3].Broker
 	return r
 }
@@ -91,7 +92,7 @@ func TestRemoteReadsPreferSameZoneUnlessItIsSlow(t *testing.T) {
 		if took, near := r.read(); took > time.Second || near > 20 {
 			t.Errorf("with a slow replica, the read took %v, and %d%% came from it", took, near)
 		}
-		<-time.After(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		if _, near := r.read(); near < 100 {
 			t.Errorf("after the replica recovered, %d%% came from it", near)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/kafkatxn"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -97,7 +98,7 @@ func TestEveryNodeSeesAcknowledgedMarkers(t *testing.T) {
 				on[2].Watch()
 				synctest.Wait()
 				on[1].step(3, kafkatxn.Abort)
-				if <-time.After(10 * time.Millisecond); !on[2].knows(6, 6, 2) {
+				if virtual.Sleep(10 * time.Millisecond); !on[2].knows(6, 6, 2) {
 					t.Error("a waiting node has not received the marker")
 				}
 			})
@@ -141,10 +142,10 @@ func TestTransactionsSurviveRestartsAndTrims(t *testing.T) {
 		if err := p.Trim(t.Context(), -1); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(leader.SpanGrace / 2)
+		virtual.Sleep(leader.SpanGrace / 2)
 		p = restart()
 		p.expect(2, 4, 1)
-		<-time.After(leader.SpanGrace + 10*time.Second)
+		virtual.Sleep(leader.SpanGrace + 10*time.Second)
 		p.expect(2, 4, 0)
 		p.step(2, kafkatxn.Commit)
 		p.expect(4, 4, 0)

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -40,7 +41,7 @@ func TestBusyPartitionDoesNotDisplaceQuietOne(t *testing.T) {
 			}
 		}
 		expectOffset(t, 0, partitionOf(t, b, "t", 1), kafkaPiece(batch.KafkaMark{}, numbers(0, 10)...))
-		time.Sleep(11 * time.Second) // seals the segment
+		virtual.Sleep(11 * time.Second) // seals the segment
 
 		fill(0)
 		expectSize(0, limit-share/4, limit+share/2) // it borrows the room of the others

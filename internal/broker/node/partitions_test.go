@@ -26,6 +26,7 @@ import (
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -156,7 +157,7 @@ func TestOffsetsStayDenseThroughRollsRestartsTrimsAndTiering(t *testing.T) {
 			t.Fatal(err)
 		}
 		alterT(t, b.Broker, "local-bytes", "1")
-		time.Sleep(2 * tierSettle)
+		virtual.Sleep(2 * tierSettle)
 		if b.restart(); !strings.HasPrefix(segmentStates(t, b.Broker), "rr") {
 			t.Fatalf("the segments are %q, want some in the bucket only", segmentStates(t, b.Broker))
 		}
@@ -166,7 +167,7 @@ func TestOffsetsStayDenseThroughRollsRestartsTrimsAndTiering(t *testing.T) {
 			t.Fatalf("a read during an outage of the bucket returned %v, want unavailable", err)
 		}
 		b.bucket.Inject(nil)
-		time.Sleep(10 * tierSettle)
+		virtual.Sleep(10 * tierSettle)
 		expectEveryOffset(t, p, 7, 24)
 		for micros, want := range map[ident.Timestamp]int64{0: 7, 12: 12, 15: 17, 24: -1} { // native records have the time 1
 			if got, err := p.SeekRecordTime(t.Context(), micros); err != nil || got.Offset != want {
@@ -286,9 +287,9 @@ func TestFetchWaitsOnSeveralTopics(t *testing.T) {
 		var fetching sync.WaitGroup
 		began := time.Now()
 		fetching.Go(func() { new(logs.PartitionFetcher).Fetch(t.Context(), parts, minBytes, 1<<20, time.Minute) })
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		expectOffset(t, 0, partitionOf(t, c.nodes[0].Broker, "b", 1), first)
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		expectOffset(t, 0, partitionOf(t, c.nodes[0].Broker, "a", 0), kafkaPiece(sequence(0), "v1"))
 		if fetching.Wait(); time.Since(began).Round(time.Second) != 2*time.Second {
 			t.Errorf("the fetch took %v, but its minimum was reached after 2s", time.Since(began))
@@ -326,7 +327,7 @@ func startKafkaNodes(t *testing.T, maintenance time.Duration) *testCluster {
 		cfg.Cluster.Attributes, _ = catalog.KafkaMain.Register(nil, cfg.Cluster.Name+":9092")
 	}}
 	c.grow(3)
-	time.Sleep(2 * time.Second)
+	virtual.Sleep(2 * time.Second)
 	return c
 }
 
@@ -360,7 +361,7 @@ func TestDisconnectedNodeIsNotNamedAsPartitionLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startKafkaNodes(t, 0)
 		create(t, c.nodes[0].Broker, "t", map[string]string{"partitions": "6"})
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		other, isolated := c.nodes[0], c.nodes[2]
 		id := isolated.Roster.KafkaCluster(catalog.KafkaMain).Self
 		ledByIsolated := func(asked *member) (n int) {
@@ -379,7 +380,7 @@ func TestDisconnectedNodeIsNotNamedAsPartitionLeader(t *testing.T) {
 			t.Errorf("the node led %d partitions; now it leads %d according to another node and %d according to itself, want 0 and %[1]d",
 				before, after, own)
 		}
-		if time.Sleep(5 * time.Second); ledByIsolated(isolated) > 0 {
+		if virtual.Sleep(5 * time.Second); ledByIsolated(isolated) > 0 {
 			t.Error("the node still names itself, although it knows that it is cut off")
 		}
 	})

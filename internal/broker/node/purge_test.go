@@ -12,7 +12,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -21,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -53,16 +53,16 @@ func TestDeadKeysLeaveMemoryOfAllReplicas(t *testing.T) {
 		createKeyed(t, b, "deleted", catalog.Cache)
 		createKeyed(t, b, "counter", catalog.Counter)
 		put(t, b, "expiring", "permanent", "v")
-		tasks.Pause(t.Context(), time.Second)
+		virtual.Sleep(time.Second)
 		oneKey := b.Topics.KeyIndexBytes()
 		writeKeys(t, b, 70, leader.KeyWrite{Topic: "expiring", Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(20 * time.Second)}})
 		writeKeys(t, b, 70, leader.KeyWrite{Topic: "counter", Change: leader.KeyAdd, Delta: 1, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(5 * time.Second)}})
 		writeKeys(t, b, 70, leader.KeyWrite{Topic: "deleted"})
 		writeKeys(t, b, 70, leader.KeyWrite{Topic: "deleted", Change: leader.KeyDelete})
-		if tasks.Pause(t.Context(), 19*time.Second); value(t, b, "expiring", "0") == "-" {
+		if virtual.Sleep(19 * time.Second); value(t, b, "expiring", "0") == "-" {
 			t.Error("a key was removed before it expired")
 		}
-		tasks.Pause(t.Context(), 30*time.Second)
+		virtual.Sleep(30 * time.Second)
 		for i, m := range c.nodes {
 			if got := m.Topics.KeyIndexBytes(); got != oneKey || oneKey == 0 {
 				t.Errorf("the key indexes of node %d take %d bytes, want %d", i, got, oneKey)
@@ -83,7 +83,7 @@ func TestExpiredValuesLeaveDiskOfIdleCacheAfterRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		b = open(t, fs, everySecond)
-		tasks.Pause(t.Context(), time.Minute)
+		virtual.Sleep(time.Minute)
 		d, err := b.Health.DescribeTopic(t.Context(), "c")
 		if err != nil || d.Keys.Live+d.Keys.Dead > 10_000 || value(t, b, "c", "permanent") != "v" {
 			t.Errorf("the cache uses %+v, error %v", d.Keys, err)
@@ -129,7 +129,7 @@ func TestFullKeyMemoryRejectsOnlyNewKeys(t *testing.T) {
 		}
 
 		writeKeys(t, b, 30, leader.KeyWrite{Topic: "c", Change: leader.KeyDelete})
-		tasks.Pause(t.Context(), 3*time.Second)
+		virtual.Sleep(3 * time.Second)
 		expectAppend("new", "")
 		expectProblems()
 	})

@@ -28,6 +28,7 @@ import (
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -64,7 +65,7 @@ func inPrimarySite(t *testing.T, nodes int, settings map[string]string, f func(*
 		}
 		create(t, s.nodes[nodes-1].Broker, "t", settings)
 		produceAll(t, s.nodes[nodes-1].Broker, "t", []string{"a"})
-		<-time.After(4 * manifestInterval)
+		virtual.Sleep(4 * manifestInterval)
 		f(t, s)
 	})
 }
@@ -139,7 +140,7 @@ func TestFinalManifestHasExactlyAcknowledgedWrites(t *testing.T) {
 					}
 				})
 			}
-			<-time.After(100 * time.Millisecond)
+			virtual.Sleep(100 * time.Millisecond)
 			s.stopWrites()
 			writers.Wait()
 			same(t, slices.Sorted(slices.Values(s.recovered())), slices.Sorted(slices.Values(append(slices.Concat(acked...), "a"))))
@@ -182,7 +183,7 @@ func TestPendingAppendDelaysFinalCut(t *testing.T) {
 func TestLeaderThatMissedFlagAcknowledgesNothing(t *testing.T) {
 	inPrimarySite(t, 3, nil, func(t *testing.T, s *primarySite) {
 		s.must(s.nodes[0].Vnodes.GrowVnodes(t.Context(), 4))
-		<-time.After(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		stale := s.nodes[2]
 		s.partition(stale)
 		s.stopWrites()
@@ -215,7 +216,7 @@ func TestEarlyAcknowledgementsNeedEveryNodeForFinalCut(t *testing.T) {
 	inPrimarySite(t, 3, map[string]string{"ack": "primary"}, func(t *testing.T, s *primarySite) {
 		s.partition(s.nodes[2])
 		s.must(s.set(true, false))
-		<-time.After(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		if state := s.state(); state.Final || s.newest().Final || !strings.Contains(state.WaitingFor, "node n2") {
 			t.Errorf("got %v, want a wait for n2", state)
 		}
@@ -312,7 +313,7 @@ func TestRetentionPausesWhileReadOnly(t *testing.T) {
 		}
 		s.stopWrites()
 		manifests := s.bucket.Keys("recovery/")
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		same(t, read(), []string{"a"})
 		same(t, s.bucket.Keys("recovery/"), manifests)
 		s.must(s.set(false, false))
@@ -324,7 +325,7 @@ func TestObjectsStayWhileReadOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTieredBroker(t, nil)
 		b.write(3)
-		<-time.After(tierSettle)
+		virtual.Sleep(tierSettle)
 		objects := b.storedKeys()
 		if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
@@ -333,7 +334,7 @@ func TestObjectsStayWhileReadOnly(t *testing.T) {
 			if _, err := b.Switch.ReadOnly(t.Context(), &quirev1.ReadOnlyRequest{ReadOnly: &on}); err != nil {
 				t.Fatal(err)
 			}
-			<-time.After(tierGrace + 2*tierSettle)
+			virtual.Sleep(tierGrace + 2*tierSettle)
 			if left := b.storedKeys(); slices.Equal(left, objects) != on {
 				t.Errorf("with read-only=%t, %d of %d objects are left", on, len(left), len(objects))
 			}
@@ -345,9 +346,9 @@ func TestReadOnlyNeedsUpgradedNodes(t *testing.T) {
 	inPrimarySite(t, 1, nil, func(t *testing.T, s *primarySite) {
 		s.nodes = append(s.nodes, &member{fs: faultfs.New(faultfs.Config{}), level: feature.Floor})
 		s.start(1)
-		<-time.After(manifestInterval)
+		virtual.Sleep(manifestInterval)
 		s.bucket.Remove(s.owner().String() + "/pulse")
-		<-time.After(5 * manifestInterval)
+		virtual.Sleep(5 * manifestInterval)
 		_, pulsed, _ := archive.ReadPulse(t.Context(), s.bucket, s.owner())
 		if err := s.set(true, false); status.CodeOf(err) != status.NotSupported || pulsed {
 			t.Errorf("got %v and pulsed=%t, want not_supported and no pulse", err, pulsed)

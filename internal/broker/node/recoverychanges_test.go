@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage/objstore"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // runManifests writes recovery manifests until the returned function is called.
@@ -49,9 +50,9 @@ func TestRecoveryManifestsFollowChanges(t *testing.T) {
 	const interval = time.Second
 	synctest.Test(t, func(t *testing.T) {
 		b := newTieredBroker(t, map[string]string{})
-		time.Sleep(tierSettle)
+		virtual.Sleep(tierSettle)
 		defer runManifests(t, b.Manifests, interval)()
-		time.Sleep(interval / 2)
+		virtual.Sleep(interval / 2)
 		expectNew := func(after string, intervals time.Duration, want int) {
 			t.Helper()
 			before := b.bucket.Keys("recovery/")

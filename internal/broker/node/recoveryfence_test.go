@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 const manifestInterval = time.Second
@@ -126,7 +127,7 @@ func TestCopyTakenDuringManifestIsSuperseded(t *testing.T) {
 		old := b.copyDisk()
 		b.add(1)
 		for manifests := len(b.bucket.Keys("recovery/")); len(b.bucket.Keys("recovery/")) == manifests; {
-			time.Sleep(manifestInterval / 10)
+			virtual.Sleep(manifestInterval / 10)
 		}
 		b.stop()
 		old.start()
@@ -139,9 +140,9 @@ func TestOriginalKeepsWritingBesideOldCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newRecoverableBroker(t)
 		old := b.copyDisk()
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		old.start()
-		time.Sleep(130 * time.Second)
+		virtual.Sleep(130 * time.Second)
 		b.expectProblems("bucket_contested")
 		b.stop()
 		b.start()
@@ -160,7 +161,7 @@ func TestCloneThatTakesFenceIsStoppedByOriginal(t *testing.T) {
 		synctest.Wait()
 		clone := b.copyDisk()
 		clone.start()
-		time.Sleep(2 * manifestInterval)
+		virtual.Sleep(2 * manifestInterval)
 		clone.add(1)
 		if !b.recovery().Superseded || !clone.recovery().Superseded {
 			t.Errorf("the original reports %v and the clone %v, want both superseded", b.recovery(), clone.recovery())
@@ -206,11 +207,11 @@ func TestStatusShowsAgeOfRecoveryPoint(t *testing.T) {
 				t.Errorf("%s: the status has %v and the metric %v, want an age between %v and %v", when, r, metric, least, most)
 			}
 		}
-		time.Sleep(10 * manifestInterval)
+		virtual.Sleep(10 * manifestInterval)
 		expectAge("while idle", 0, manifestInterval)
 
 		b.stop()
-		time.Sleep(time.Hour)
+		virtual.Sleep(time.Hour)
 		var failing atomic.Bool
 		b.bucket.Inject(func(op objstore.Op, key string) faultbucket.Fault {
 			switch {
@@ -222,13 +223,13 @@ func TestStatusShowsAgeOfRecoveryPoint(t *testing.T) {
 			return faultbucket.Fault{Delay: 5 * manifestInterval, Kind: objstore.ErrDenied}
 		})
 		b.start()
-		time.Sleep(manifestInterval)
+		virtual.Sleep(manifestInterval)
 		expectAge("after a restart", time.Hour, time.Hour+3*manifestInterval)
 		b.expectProblems("recovery_old")
-		time.Sleep(5 * manifestInterval)
+		virtual.Sleep(5 * manifestInterval)
 		b.expectProblems("recovery_failing")
 		b.bucket.Inject(nil)
-		time.Sleep(2 * manifestInterval)
+		virtual.Sleep(2 * manifestInterval)
 		expectAge("after the failures", 0, manifestInterval)
 		b.expectProblems()
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestPartialManifestsAreReportedAndKeepLastCompleteOne(t *testing.T) {
@@ -25,11 +26,11 @@ func TestPartialManifestsAreReportedAndKeepLastCompleteOne(t *testing.T) {
 		for _, m := range c.nodes[:2] {
 			defer runManifests(t, m.Manifests, manifestInterval)()
 		}
-		<-time.After(3 * manifestInterval)
+		virtual.Sleep(3 * manifestInterval)
 		stopped := time.Now()
 		_ = down.Close()
 		// Wait for pruning, which removes the oldest manifests first.
-		for most, now := 0, 0; now >= most; <-time.After(manifestInterval) {
+		for most, now := 0, 0; now >= most; virtual.Sleep(manifestInterval) {
 			if most, now = now, len(bucket.Keys("recovery/")); time.Since(stopped) > 10*time.Minute {
 				t.Fatalf("%d manifests, and none was pruned", now)
 			}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -19,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // keyFollower follows a cache from its end, and keeps the set of its keys.
@@ -69,7 +69,7 @@ func TestRetentionReportsRemovedKeysAsEvictions(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "retention", func() bool { return value(t, c.nodes[1].Broker, "t", scatteredKey(19)) == "-" })
-		tasks.Pause(t.Context(), time.Second)
+		virtual.Sleep(time.Second)
 		if follower.catchUp(); len(follower.keys) > 0 {
 			t.Errorf("the reader keeps %d keys that retention has removed", len(follower.keys))
 		}
@@ -102,7 +102,7 @@ func TestRetentionByBytesKeepsNewestKeys(t *testing.T) {
 			follower.catchUp()
 		}
 		for range 100 {
-			tasks.Pause(t.Context(), 10*time.Millisecond)
+			virtual.Sleep(10 * time.Millisecond)
 			follower.catchUp()
 		}
 		for i := range keys {

@@ -24,6 +24,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/rewriteplan"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -112,21 +113,21 @@ func TestCompactedPartitionKeepsLastValuesAtTheirOffsets(t *testing.T) {
 					}
 				}
 				expectOffset(t, end, partitionOf(t, b, "t", 0), changesPiece(sequence(end), changes...))
-				if time.Sleep(time.Duration(random.IntN(1500)) * time.Millisecond); round%20 == 19 {
-					time.Sleep(3 * time.Second)
+				if virtual.Sleep(time.Duration(random.IntN(1500)) * time.Millisecond); round%20 == 19 {
+					virtual.Sleep(3 * time.Second)
 					_ = b.Close()
 					b = open(t, fs, limit)
 					expectOffset(t, end, partitionOf(t, b, "t", 0), changesPiece(sequence(end), changes...)) // a retry of a compacted batch
 				}
 				end += len(changes)
 			}
-			time.Sleep(10 * time.Second)
+			virtual.Sleep(10 * time.Second)
 			expectChanges(t, b, want)
 			if got, _ := readAll(t, b, "t", logreader.Start{}, 3); len(got) != len(want) {
 				t.Errorf("a stream has %d records, want %d", len(got), len(want))
 			}
 			settled := rewrittenTopic(t, b).Info().Ranges[0]
-			if time.Sleep(time.Minute); rewrittenTopic(t, b).Info().Ranges[0] != settled || len(settled.Segments) > 6 {
+			if virtual.Sleep(time.Minute); rewrittenTopic(t, b).Info().Ranges[0] != settled || len(settled.Segments) > 6 {
 				t.Errorf("the partition has %d segments, or is still being rewritten", len(settled.Segments))
 			}
 		})
@@ -138,11 +139,11 @@ func TestCompactAfterAndTombstoneAgeKeepRecords(t *testing.T) {
 		b := open(t, vfs.NewMem())
 		create(t, b, "t", map[string]string{"partitions": "1", "compact": "true", "compact-within": "1s", "compact-after": "20s", "tombstone-age": "30s"})
 		expectOffset(t, 0, partitionOf(t, b, "t", 0), changesPiece(sequence(0), "a=1", "b=1", "a"))
-		time.Sleep(19 * time.Second)
+		virtual.Sleep(19 * time.Second)
 		expectChanges(t, b, map[int]string{0: "a=1", 1: "b=1", 2: "a="})
-		time.Sleep(30 * time.Second)
+		virtual.Sleep(30 * time.Second)
 		expectChanges(t, b, map[int]string{1: "b=1", 2: "a="})
-		time.Sleep(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		expectChanges(t, b, map[int]string{1: "b=1"})
 	})
 }
@@ -155,10 +156,10 @@ func TestTombstoneWaitsForNodeThatHasItsValue(t *testing.T) {
 		create(t, b, "t", map[string]string{"partitions": "1", "compact": "true", "compact-within": "2s", "tombstone-age": "1s"})
 		expectOffset(t, 0, partitionOf(t, b, "t", 0), changesPiece(sequence(0), "a=1", "b=1", "a"))
 		_ = c.nodes[2].Close()
-		time.Sleep(20 * time.Second)
+		virtual.Sleep(20 * time.Second)
 		expectChanges(t, b, map[int]string{1: "b=1", 2: "a="})
 		c.start(2)
-		time.Sleep(20 * time.Second)
+		virtual.Sleep(20 * time.Second)
 		_, _ = c.nodes[0].Close(), c.nodes[1].Close()
 		expectChanges(t, c.nodes[2].Broker, map[int]string{1: "b=1"})
 	})
@@ -199,7 +200,7 @@ func TestErasedKeyLeavesKeyIndex(t *testing.T) {
 		expectProduce(t, b, "t", keyed("ann", "5"), "appended")
 		before, _ := b.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "t", Key: []byte("eve")})
 		sweepKeys(t, b, "ann")
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		page, err := b.Keys.ScanKeys(t.Context(), kv.KeyScan{Topic: "t"})
 		if err != nil || len(page.Items) != 2 || string(page.Items[0].Value) != "1" || page.Items[1].Version != before.Version {
 			t.Fatalf("the scan returned %+v, %v", page, err)
@@ -218,7 +219,7 @@ func TestSmallSegmentsAreMergedAndStillExpire(t *testing.T) {
 		create(t, b, "t", map[string]string{"partitions": "1", "segment-age": "1s", "retention-age": "200s"})
 		for i := range 300 {
 			expectOffset(t, i, partitionOf(t, b, "t", 0), kafkaPiece(sequence(i), numbers(i, i+1)...))
-			time.Sleep(2 * time.Second)
+			virtual.Sleep(2 * time.Second)
 		}
 		cr := rewrittenTopic(t, b).Info().Ranges[0]
 		if kept := 300 - cr.UserBefore; len(cr.Segments) > 33 || kept < 99 || kept > 126 {
@@ -235,7 +236,7 @@ func TestQuietPartitionSealsOneSegmentADay(t *testing.T) {
 			create(t, b, "t", map[string]string{"partitions": "1", "segment-age": age})
 			for i := range 49 {
 				expectOffset(t, i, partitionOf(t, b, "t", 0), kafkaPiece(batch.KafkaMark{}, "v1"))
-				time.Sleep(time.Hour)
+				virtual.Sleep(time.Hour)
 			}
 			if n := len(rewrittenTopic(t, b).Info().Ranges[0].Segments); n < slices.Min(want) || n > slices.Max(want) {
 				t.Errorf("segment-age=%s sealed %d segments in two days, want %v", age, n, want)
@@ -260,7 +261,7 @@ func TestDeleteOfMovedKeyOutlivesItsOldValue(t *testing.T) {
 			t.Fatal(err)
 		}
 		write(numbers(0, 40), "")
-		time.Sleep(10 * time.Second)
+		virtual.Sleep(10 * time.Second)
 		got, _ := readAll(t, b, "t", logreader.Start{}, 0)
 		if moved := slices.Index(got, ""); moved <= 0 || len(got) != 2*moved {
 			t.Errorf("got %q, want the values of the moved keys, and a delete for each of them", got)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestQuietSegmentIsSealedByAgeAfterRestart(t *testing.T) {
@@ -17,7 +19,7 @@ func TestQuietSegmentIsSealedByAgeAfterRestart(t *testing.T) {
 			b := open(t, fs)
 			create(t, b, "t", settings)
 			produceAll(t, b, "t", numbers(0, 3))
-			<-time.After(30 * time.Second)
+			virtual.Sleep(30 * time.Second)
 			if err := b.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -26,7 +28,7 @@ func TestQuietSegmentIsSealedByAgeAfterRestart(t *testing.T) {
 				wait     time.Duration
 				segments int
 			}{{20 * time.Second, 1}, {20 * time.Second, 2}, {2 * time.Minute, 2}} {
-				<-time.After(step.wait)
+				virtual.Sleep(step.wait)
 				if got := describe(t, b, "t").Segments; len(got) != step.segments {
 					t.Fatalf("with %v the segments are %+v, want %d", settings, got, step.segments)
 				}

@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/clusterops"
 	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -74,7 +74,7 @@ func TestShrinkingSurvivesFailureOfDrainingNode(t *testing.T) {
 							t.Fatal(err)
 						}
 					}
-					tasks.Pause(t.Context(), delay) // on the simulated clock
+					virtual.Sleep(delay) // on the simulated clock
 					c.partition(c.nodes[failed])
 					eventually(t, "each vnode has one voter", func() bool {
 						return !slices.ContainsFunc(vnodesOf(t, last), func(v clusterops.VnodeStatus) bool { return len(v.Voters) != 1 })

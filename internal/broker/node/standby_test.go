@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -49,7 +50,7 @@ func inStoppedSite(t *testing.T, nodes int, f func(*testing.T, *primarySite)) {
 		s.testCluster = &testCluster{t: t, pipes: pipenet.New(), configure: func(c *node.Config) { c.Bucket = s.bucket }}
 		s.grow(nodes)
 		create(t, s.nodes[0].Broker, "t", nil)
-		<-time.After(4 * time.Second)
+		virtual.Sleep(4 * time.Second)
 		for _, m := range s.nodes {
 			image := m.fs.Crash(faultfs.CrashOptions{})
 			s.must(m.Close())
@@ -69,7 +70,7 @@ func TestRestartedPrimaryAcceptsNoWriteAfterPromotion(t *testing.T) {
 				s.expectRejected(m.CheckActive())
 				s.expectRejected(produce(m.Broker, "t", "lost"))
 			}
-			for s.joined(0); !s.state().Promoted && !t.Failed(); <-time.After(100 * time.Millisecond) {
+			for s.joined(0); !s.state().Promoted && !t.Failed(); virtual.Sleep(100 * time.Millisecond) {
 				_, err := s.nodes[0].Topics.Admin().CreateTopic(t.Context(), "new", catalog.Log, nil)
 				s.expectRejected(err)
 			}
@@ -102,7 +103,7 @@ func TestCutOffNodeForgetsDiscardedMarker(t *testing.T) {
 		eventually(t, "the promotion is recorded", func() bool { return s.state().Promoted })
 		s.must(s.set(false, true))
 		s.partition(&member{})
-		<-time.After(20 * time.Second)
+		virtual.Sleep(20 * time.Second)
 		s.must(produce(s.nodes[2].Broker, "t", "b"))
 	})
 }
@@ -114,12 +115,12 @@ func TestNodesThatJoinDrillChangeNothingInBucket(t *testing.T) {
 		drill := &testCluster{t: t, pipes: pipenet.New(), nodes: []*member{first}, configure: func(c *node.Config) { c.Bucket = bucket }}
 		drill.start(0)
 		drill.grow(2)
-		<-time.After(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		s.must(first.Close())
 		for _, m := range drill.nodes[1:] {
 			defer runManifests(t, m.Manifests, manifestInterval)()
 		}
-		<-time.After(10 * time.Second)
+		virtual.Sleep(10 * time.Second)
 		create(t, drill.nodes[1].Broker, "new", nil)
 		if keys := bucket.Keys(""); len(keys) > 0 {
 			t.Errorf("the drill wrote %v", keys)
@@ -138,9 +139,9 @@ func TestFailoverAfterFinalCutGivesNoGap(t *testing.T) {
 		s.stopWrites()
 		_, before := readAll(t, old, "t", topicEnd, 0)
 		s.partition(s.nodes[2])
-		<-time.After(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		readAll(t, old, "t", topicEnd, 0)
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		_, after := readAll(t, old, "t", logreader.Start{Kind: logreader.StartCursor, Cursor: before}, 0)
 		if after == before {
 			t.Fatal("the failover did not move the cursor")

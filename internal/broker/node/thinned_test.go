@@ -5,7 +5,6 @@ package node_test
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -13,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // thinFirstSegments replaces the first two segments of r with one that has only the records 6 and 8.
@@ -66,7 +66,7 @@ func TestReadWithCatalogEntryFromBeforeReplacementFindsSurvivors(t *testing.T) {
 			b.expectNoStrayObjects()
 			b.expectStates(states[1:])
 			b.restart()
-			time.Sleep(tierSettle)
+			virtual.Sleep(tierSettle)
 
 			segments, old := topicT(t, b.Broker).Log().Segments(), &before.Segments[1]
 			if list, err := segments.ReadRange(before, old.End-1, storage.Limit{Records: 1}); err != nil || !batch.IsThinned(list.List[0]) {

@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -104,7 +105,7 @@ func segmentStates(t *testing.T, b *node.Broker) (states string) {
 
 func (b *tieredBroker) expectStates(want string) {
 	b.t.Helper()
-	time.Sleep(tierSettle)
+	virtual.Sleep(tierSettle)
 	if got := segmentStates(b.t, b.Broker); got != want {
 		b.t.Fatalf("the segments are %q, want %q", got, want)
 	}
@@ -151,7 +152,7 @@ func (b *tieredBroker) storedKeys() []string {
 // expectNoStrayObjects waits for the grace period, and checks that the bucket has exactly the catalog's objects.
 func (b *tieredBroker) expectNoStrayObjects() {
 	b.t.Helper()
-	time.Sleep(tierGrace + 2*tierSettle)
+	virtual.Sleep(tierGrace + 2*tierSettle)
 	var want []string
 	if topic, err := b.Topics.Lookup("t"); err == nil {
 		for o := range topic.Info().Objects() {
@@ -189,7 +190,7 @@ func TestEveryKindOfReadWorksOnReleasedSegments(t *testing.T) {
 			all := writeReshapedTopic(t, b, rng)
 			local := readBackward(t, b, logreader.BackwardRequest{Before: topicEnd})
 			alterT(t, b, "local-age", "1s")
-			time.Sleep(2 * tierSettle)
+			virtual.Sleep(2 * tierSettle)
 			if states := segmentStates(t, b); !strings.Contains(states, "r") || strings.Contains(states, "l") {
 				t.Fatalf("the segments are %q, want all uploaded and some released", states)
 			}
@@ -230,7 +231,7 @@ func TestLargeTieredTopicNeedsLittleDiskMemoryAndRequests(t *testing.T) {
 		filler, times := strings.Repeat("x", valueBytes), []ident.Timestamp{}
 		for i := range records {
 			times = append(times, expectProduce(t, b.Broker, "t", encode(fmt.Sprint(i, filler)), "appended").AppendTime)
-			time.Sleep(time.Millisecond)
+			virtual.Sleep(time.Millisecond)
 			if i%100 == 0 {
 				// The limit may be exceeded by the open segment, and by a sealed one until its release.
 				if used := segmentFileBytes(t, b.fs, "d"); used > localBytes+2*segmentBytes+mib {
@@ -238,7 +239,7 @@ func TestLargeTieredTopicNeedsLittleDiskMemoryAndRequests(t *testing.T) {
 				}
 			}
 		}
-		time.Sleep(tierSettle)
+		virtual.Sleep(tierSettle)
 		// read reads up to the given record, and checks every record and the cache's size.
 		read := func(start logreader.Start, from, to, batch int) {
 			for from < to {

@@ -28,6 +28,7 @@ import (
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -54,7 +55,7 @@ func TestFailingBucketIsUnavailableAndLocalDataIsServed(t *testing.T) {
 			same(t, got, b.want[15:])
 			b.expectReadError(status.Unavailable, text)
 			b.expectStates("rrull")
-			time.Sleep(tierSettle)
+			virtual.Sleep(tierSettle)
 			b.expectProblems("bucket_failing")
 			awaitMetrics(t, b.Broker, map[string]float64{"quire_bucket_healthy": 0})
 			start, _ := b.Logs.Resolve(t.Context(), "t", logreader.Start{})
@@ -63,7 +64,7 @@ func TestFailingBucketIsUnavailableAndLocalDataIsServed(t *testing.T) {
 			}
 
 			b.bucket.Inject(nil)
-			time.Sleep(fault.Delay)
+			virtual.Sleep(fault.Delay)
 			b.expectStates("rrrru")
 			b.expectRecords()
 			b.expectProblems()
@@ -85,7 +86,7 @@ func TestRetentionIgnoresFailedUploads(t *testing.T) {
 		b.expectRecords()
 		awaitMetrics(t, b.Broker, map[string]float64{"quire_bucket_retired_objects": 0, "quire_bucket_healthy": 0})
 		alterT(t, b.Broker, "retention-age", "1s")
-		time.Sleep(tierSettle)
+		virtual.Sleep(tierSettle)
 		b.expectStates("")
 		b.bucket.Inject(nil)
 		b.expectNoStrayObjects()
@@ -101,7 +102,7 @@ func TestObjectsAreDeletedOnlyAfterGracePeriod(t *testing.T) {
 		trimBefore(t, b.Broker, atCursor(first[10].Cursor))
 		b.expectStates("ru")
 		b.restart()
-		if time.Sleep(tierGrace - 2*tierSettle); len(b.storedKeys()) != 4 {
+		if virtual.Sleep(tierGrace - 2*tierSettle); len(b.storedKeys()) != 4 {
 			t.Fatalf("the bucket has %v within the grace period", b.storedKeys())
 		}
 		b.expectNoStrayObjects()
@@ -146,7 +147,7 @@ func TestDamagedObjectIsReplacedOrReportedButNeverSkipped(t *testing.T) {
 				b.expectProblems("bucket_object_damaged")
 				b.bucket.Set(b.key(0), intact)
 				b.expectRecords()
-				time.Sleep(2 * time.Minute)
+				virtual.Sleep(2 * time.Minute)
 				b.expectProblems()
 			})
 		})
@@ -175,7 +176,7 @@ func TestCrashAtEachStepOfUploadLosesNothing(t *testing.T) {
 			})
 			alterT(t, b.Broker, "local-bytes", "1")
 			disk := <-crashed
-			time.Sleep(tierSettle) // nothing that it tries after the crash may matter
+			virtual.Sleep(tierSettle) // nothing that it tries after the crash may matter
 			_ = b.Close()
 			b.bucket.Inject(nil)
 			b.fs = disk
@@ -193,14 +194,14 @@ func TestTopicIsSplitOrDeletedDuringUpload(t *testing.T) {
 		b := newTieredBroker(t, nil)
 		b.injectTier(func(objstore.Op) faultbucket.Fault { return faultbucket.Fault{Delay: 100 * time.Millisecond} })
 		b.write(2)
-		time.Sleep(80 * time.Millisecond)
+		virtual.Sleep(80 * time.Millisecond)
 		if err := b.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		b.expectStates("ru") // the children's failovers read the parent's last segment
 		b.expectRecords()
 		b.write(1)
-		time.Sleep(80 * time.Millisecond)
+		virtual.Sleep(80 * time.Millisecond)
 		if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
@@ -214,13 +215,13 @@ func TestClonedBrokerStopsDeletionsOnBothSides(t *testing.T) {
 		b.write(3)
 		b.expectStates("rru")
 		clone := &tieredBroker{t: t, fs: b.fs.CrashClone(vfs.CrashCloneCfg{}), bucket: b.bucket, want: b.want}
-		time.Sleep(100 * time.Millisecond)
+		virtual.Sleep(100 * time.Millisecond)
 		clone.restart()
 		if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		clone.write(1)
-		time.Sleep(tierGrace + 2*tierSettle)
+		virtual.Sleep(tierGrace + 2*tierSettle)
 		b.expectProblems("bucket_contested")
 		clone.expectProblems("bucket_contested")
 		clone.expectRecords()
@@ -277,7 +278,7 @@ func TestWrongBucketIsUnavailableAndUnused(t *testing.T) {
 		for text, bucket := range map[string]objstore.Bucket{"without --bucket": nil, "configured with the bucket s3://memory/other": other} {
 			b.restart(func(c *node.Config) { c.Bucket = bucket })
 			b.write(1)
-			time.Sleep(tierSettle)
+			virtual.Sleep(tierSettle)
 			b.expectReadError(status.Unavailable, text)
 			b.expectProblems("bucket_misconfigured")
 		}
@@ -342,7 +343,7 @@ func TestBrokerClosesAtOnceWhileBucketHangs(t *testing.T) {
 				t.Errorf("the read ended with %v", err)
 			}
 		})
-		time.Sleep(tierSettle)
+		virtual.Sleep(tierSettle)
 		began := time.Now()
 		_ = b.Close()
 		if reading.Wait(); time.Since(began) > 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // loseTail stops the broker, damages the middle of its first segment, and lets a repair discard the rest.
@@ -98,7 +99,7 @@ func TestSegmentWithLostTailIsTiered(t *testing.T) {
 			t.Errorf("the backup reports the lost tails %+v and %v, want one", done.Lost, err)
 		}
 		defer runManifests(t, manifests, time.Minute)()
-		time.Sleep(tierSettle)
+		virtual.Sleep(tierSettle)
 		for _, download := range []bool{false, true} {
 			expectSameRecords(recoverBroker(t, b.bucket, b.BucketRecord().Owner, download))
 		}

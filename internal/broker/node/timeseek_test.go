@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
@@ -20,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -107,7 +107,7 @@ func TestSummariesSpareSeeksTheBucket(t *testing.T) {
 		b := newTieredBroker(t, map[string]string{"partitions": "1", "local-bytes": "1"})
 		var w timedRecords
 		w.write(t, b.Broker, 12)
-		time.Sleep(2 * tierSettle)
+		virtual.Sleep(2 * tierSettle)
 		if b.restart(); !strings.HasPrefix(segmentStates(t, b.Broker), strings.Repeat("r", 11)) || unsummarized(t, b.Broker) > 0 {
 			t.Fatalf("the segments are %q, and %d have no summary", segmentStates(t, b.Broker), unsummarized(t, b.Broker))
 		}
@@ -120,7 +120,7 @@ func TestSummariesSpareSeeksTheBucket(t *testing.T) {
 			t.Errorf("a seek into the unavailable bucket returned %+v and %v", got, err)
 		}
 		b.bucket.Inject(nil)
-		time.Sleep(10 * tierSettle)
+		virtual.Sleep(10 * tierSettle)
 		w.expectSeeks(t, b.Broker, 0)
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/durablestream"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -72,10 +73,10 @@ func checkTrimOfReshapedTopic(t *testing.T, rng *rand.Rand) {
 		if n := topicT(t, b).Stats(t.Context()).Records; n != uint64(len(kept)) {
 			t.Errorf("the topic reports %d records, want %d", n, len(kept))
 		}
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 	}
 	trimBefore(t, b, topicEnd)
-	time.Sleep(time.Second)
+	virtual.Sleep(time.Second)
 	if d, err := b.Topics.Admin().DescribeTopic(t.Context(), "t"); err != nil || d.Records() != 0 ||
 		slices.ContainsFunc(d.Ranges, func(r topics.RangeDescription) bool { return len(r.Segments) > 0 && r.Segments[0].Start < r.Start }) {
 		t.Errorf("records or segments are left after a trim of everything: %+v, %v", d.Ranges, err)

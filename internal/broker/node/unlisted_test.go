@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // A catalog that was recovered from an older copy may never have listed a segment, so no command has dropped it.
@@ -30,7 +30,7 @@ func TestOnlyRetiredSegmentsAreDeleted(t *testing.T) {
 		if err := m.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
-		tasks.Pause(t.Context(), time.Minute)
+		virtual.Sleep(time.Minute)
 		store = m.stopAndOpenStore(t)
 		defer store.Close()
 		for id, want := range map[ident.SegmentID]bool{retired: false, unlisted: true} {
@@ -54,7 +54,7 @@ func TestSegmentCreatedAfterItsDeletionIsRemoved(t *testing.T) {
 		if err := m.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
-		tasks.Pause(t.Context(), time.Second)
+		virtual.Sleep(time.Second)
 		store := m.stopAndOpenStore(t)
 		_, err = store.Create(storage.Meta{ID: r.Open.ID, Range: r.ID, Epoch: r.Epoch})
 		if err := errors.Join(err, store.Close()); err != nil {
@@ -62,7 +62,7 @@ func TestSegmentCreatedAfterItsDeletionIsRemoved(t *testing.T) {
 		}
 
 		c.start(0)
-		tasks.Pause(t.Context(), 15*time.Second)
+		virtual.Sleep(15 * time.Second)
 		store = m.stopAndOpenStore(t)
 		defer store.Close()
 		if _, kept := store.Segment(r.Open.ID); kept {

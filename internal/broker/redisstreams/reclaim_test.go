@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // openMostlyDead returns a store and its topic, which has the streams "live" and "" with 1000 and 3 entries, followed
@@ -65,14 +66,14 @@ func TestFailingRewriteNeitherTrimsNorFillsTheDisk(t *testing.T) {
 		alter(t, s, "max-value-bytes", "4096") // the entry can no longer be copied
 		before := log.Bytes()
 		go s.Run()
-		<-time.After(30 * time.Second)
+		virtual.Sleep(30 * time.Second)
 		once := log.Bytes()
-		<-time.After(4 * time.Minute)
+		virtual.Sleep(4 * time.Minute)
 		if n := log.Bytes(); once <= before || n < once || n > once+1<<10 {
 			t.Errorf("the topic grew from %d to %d bytes in the first attempt, and to %d in later ones", before, once, n)
 		}
 		mustDo(t, s, "large", func(t *Txn) { t.Emit(redisstream.Drop()) })
-		<-time.After(4 * time.Minute)
+		virtual.Sleep(4 * time.Minute)
 		checkReclaimed(t, s, log)
 	})
 }
@@ -99,7 +100,7 @@ func TestReclaimRepeatsCopiesLostInFailover(t *testing.T) {
 		s, log := openMostlyDead(t)
 		alter(t, s, "ack", "primary")
 		go New(t.Context(), Config{Broker: &lossyBroker{Broker: s.broker}}).Run()
-		<-time.After(30 * time.Second)
+		virtual.Sleep(30 * time.Second)
 		checkReclaimed(t, s, log)
 	})
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/quirelog/quire/internal/storage/objstore/s3"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/faults3"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -67,7 +68,7 @@ func newInMemory(t *testing.T, bucket objstore.Bucket, settings ...string) *clus
 	for pair := range slices.Chunk(settings, 2) {
 		values[pair[0]] = pair[1]
 	}
-	<-time.After(2 * time.Second) // the broker claims its bucket
+	virtual.Sleep(2 * time.Second) // the broker claims its bucket
 	_, err := c.Admin().CreateTopic(t.Context(), "orders", client.TopicConfig{Settings: values})
 	must(t, err)
 	return c
@@ -295,7 +296,7 @@ func TestBucketLockExcludesOtherBackups(t *testing.T) {
 			}
 			return faultbucket.Fault{}
 		})
-		<-time.After(45 * time.Second)
+		virtual.Sleep(45 * time.Second)
 		bucket.Inject(nil)
 		must(t, <-slow)
 	})

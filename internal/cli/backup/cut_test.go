@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -128,14 +129,14 @@ func TestDelayedJobOfStaleTopicHidesNoNewJob(t *testing.T) {
 		jobs, err := c.Queue("orders", "q").Claim(t.Context(), 10)
 		must(t, err)
 		must(t, jobs[0].Ack(t.Context()))
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		d, err := c.Admin().DescribeTopic(t.Context(), "orders")
 		must(t, err)
 		_, err = dir.Create(t.Context(), &changing{Admin: c.Admin(), topic: d.ID, fail: status.New(status.Unavailable, "down")}, archive.Config{})
 		must(t, err)
 
 		there := startRestored(t, dir)
-		<-time.After(2 * time.Hour)
+		virtual.Sleep(2 * time.Hour)
 		there.n = 100
 		there.produce(6)
 		var delivered []string

@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -243,7 +244,7 @@ func testReadersAheadOfStaleTopic(t *testing.T, split bool) {
 		source := newInMemory(t, nil)
 		source.write(1)
 		dir := source.backUp()
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		source.write(3)
 		if split {
 			must(t, source.Admin().SplitTopic(t.Context(), "orders", nil))

@@ -20,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/format/kafkarecords"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -146,7 +147,7 @@ func TestEveryRestoreKeepsPartitionsAndOffsets(t *testing.T) {
 			must(t, err)
 			must(t, p.Trim(ctx, before))
 		}
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		want := partitionContents(t, c, "orders")
 		if len(want) < 30 || len(tieredKeys(bucket)) == 0 {
 			t.Fatalf("the topic has %v and %d objects", want, len(tieredKeys(bucket)))

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/quiretest"
 )
 
@@ -25,7 +26,7 @@ func TestRestoresDoNotReissueProducerSessions(t *testing.T) {
 		must(t, err)
 		issued := uint64(time.Now().UnixMicro()) + 1_000_000 // the source opens a million sessions after the backup
 		for restore := range 2 {
-			<-time.After(time.Second)
+			virtual.Sleep(time.Second)
 			disk := newDisk()
 			_, err := dir.Restore(t.Context(), archive.Target{FS: disk, Path: "/data"})
 			must(t, err)

@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/embedded"
 	"github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -157,7 +158,7 @@ func TestRestoredQueueRunsOnlyUnfinishedJobs(t *testing.T) {
 			must(t, q.Redrive(ctx, l.ID))
 		}
 		expect(t, "failed jobs", history, "[5 1 busy 7 1 bad]")
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		expect(t, "later jobs", sorted(finishJobs(t, q)), "[5 7 delayed]")
 	})
 }
@@ -175,7 +176,7 @@ func TestRestoredQueueKeepsKeyOrderAndPause(t *testing.T) {
 		expect(t, "jobs while paused", finishJobs(t, q), "[]")
 		must(t, q.Resume(ctx))
 		expect(t, "jobs before the retry", finishJobs(t, q), "[7]")
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		expect(t, "jobs after the retry", finishJobs(t, q), "[0 2 4 6]")
 	})
 }
@@ -222,10 +223,10 @@ func TestRestoredCacheKeepsJobsWithoutRecords(t *testing.T) {
 		expect(t, "warnings", done.Warnings, `[group "behind" had unread changes, and a restored cache has no history, so it reads every key again]`)
 
 		expect(t, "state", ok(q.JobStatus(ctx, next().ID)).State, "leased")
-		<-time.After(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		c.close()
 		c.open()
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		q = c.Queue("prices", "q")
 		expect(t, "jobs after a restart", finishJobs(t, q), "[old new]")
 		for l, err := range q.DeadLetters(ctx) {
@@ -392,7 +393,7 @@ func TestRestoredQueueHasJobsOfAllShards(t *testing.T) {
 			for _, j := range ok(q.Claim(ctx, 100, client.ClaimMaxWait(time.Second))) {
 				must(t, q.Ack(ctx, j.Receipt))
 			}
-			<-time.After(300 * time.Millisecond)
+			virtual.Sleep(300 * time.Millisecond)
 		}
 		c.produceJobs(100, 100)
 		var open []string
@@ -413,7 +414,7 @@ func TestRestoredQueueHasJobsOfAllShards(t *testing.T) {
 			return false
 		})
 		expect(t, "warnings", c.deleteAndRestore(backup.TopicTarget{}).Warnings, "[]")
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		expect(t, "jobs", sorted(finishJobs(t, q)), fmt.Sprint(sorted(open)))
 		expect(t, "dead letters", ok(q.Describe(ctx)).Dead, fmt.Sprint(dead))
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -25,7 +26,7 @@ func newTiered(t *testing.T) (*cluster, *faultbucket.Bucket) {
 	bucket := faultbucket.New()
 	c := newInMemory(t, bucket, "local-bytes", "1")
 	c.produce(20)
-	<-time.After(2 * time.Minute)
+	virtual.Sleep(2 * time.Minute)
 	if n := len(tieredKeys(bucket)); n < 3 {
 		t.Fatalf("the bucket has %d tiered segments, want several", n)
 	}
@@ -74,7 +75,7 @@ func TestRecoveryServesTieredHistoryWithoutDownloadingIt(t *testing.T) {
 		must(t, c.Queue("orders", "q").Ack(ctx, jobs[0].Receipt))
 		page, err := c.Fetch(ctx, "orders", client.FromStart(), client.FetchMaxRecords(2))
 		must(t, err)
-		<-time.After(time.Minute + time.Second)
+		virtual.Sleep(time.Minute + time.Second)
 		c.close()
 
 		bucket.Inject(func(op objstore.Op, key string) faultbucket.Fault {
@@ -103,7 +104,7 @@ func TestRecoveryServesTieredHistoryWithoutDownloadingIt(t *testing.T) {
 
 		// The recovered cluster can be recovered in turn, with objects of two owners.
 		there.produce(8)
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		there.close()
 		again, _ := recoverFrom(t, bucket, false)
 		again.checkOrders("orders", client.FromStart(), 0, 30)
@@ -119,9 +120,9 @@ func TestOriginalAndRecoveredClusterKeepEachOthersObjects(t *testing.T) {
 		_, err = archive.RecoveryOf(bucket, clusters[0].Owner).Restore(t.Context(), archive.Target{FS: disk, Path: "/data"})
 		must(t, err)
 		must(t, original.Admin().DeleteTopic(t.Context(), "orders"))
-		<-time.After(testGrace + 3*time.Minute)
+		virtual.Sleep(testGrace + 3*time.Minute)
 		heir := openInMemory(t, disk, bucket)
-		<-time.After(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		heir.checkOrders("orders", client.FromStart(), 0, 20)
 		if _, err := heir.Admin().AdoptBucket(t.Context(), client.BucketAdoption{}); status.CodeOf(err) != status.ConditionFailed {
 			t.Fatalf("adopting the objects of a running cluster: %v", err)
@@ -132,7 +133,7 @@ func TestOriginalAndRecoveredClusterKeepEachOthersObjects(t *testing.T) {
 		}
 
 		original.close()
-		<-time.After(archive.ActiveWithin)
+		virtual.Sleep(archive.ActiveWithin)
 		adopted, err := heir.Admin().AdoptBucket(t.Context(), client.BucketAdoption{})
 		if err != nil || !slices.Equal(adopted, []string{report.Others[0].Owner}) {
 			t.Fatalf("adopted %v, %v", adopted, err)
@@ -142,12 +143,12 @@ func TestOriginalAndRecoveredClusterKeepEachOthersObjects(t *testing.T) {
 		}
 		heir.checkOrders("orders", client.FromStart(), 0, 20)
 		// The original may only be paused, so the marker stays as long as the objects are needed.
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		if markers := bucket.Keys(adopted[0] + "/heirs/"); len(markers) != 1 {
 			t.Errorf("markers after the adoption: %q, want one", markers)
 		}
 		must(t, heir.Admin().DeleteTopic(t.Context(), "orders"))
-		<-time.After(testGrace + 5*time.Minute)
+		virtual.Sleep(testGrace + 5*time.Minute)
 		if markers := bucket.Keys(adopted[0] + "/heirs/"); len(markers) > 0 {
 			t.Errorf("markers remain after their objects were deleted: %q", markers)
 		}
@@ -188,11 +189,11 @@ func TestRecoveryManifestsResumeAfterOutage(t *testing.T) {
 		if _, err := c.Admin().CheckBucket(t.Context(), client.BucketCheck{}); status.CodeOf(err) != status.Unavailable || time.Since(began) > 0 {
 			t.Errorf("a check during the outage returned %v after %v, want unavailable at once", err, time.Since(began))
 		}
-		<-time.After(3 * time.Minute)
+		virtual.Sleep(3 * time.Minute)
 		during, _ := recoverFrom(t, copyBucket(bucket), false)
 		during.checkOrders("orders", client.FromStart(), 0, 20)
 		bucket.Inject(nil)
-		<-time.After(time.Minute + time.Second)
+		virtual.Sleep(time.Minute + time.Second)
 		after, _ := recoverFrom(t, copyBucket(bucket), false)
 		after.checkOrders("orders", client.FromStart(), 0, 25)
 	})
@@ -268,10 +269,10 @@ func TestAdoptResolvesContestedOwner(t *testing.T) {
 		old := c.checkBucket(false).Owner
 		synctest.Wait() // a move of the fence that is due at this instant would overwrite the copy's value
 		bucket.Set(old+"/fence", []byte("written by a copy of the disks"))
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		manifests := len(bucket.Keys("recovery/"))
 		c.produce(1)
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		if !c.checkBucket(false).Contested || len(bucket.Keys("recovery/")) != manifests {
 			t.Fatal("the cluster is not contested, or still writes recovery manifests")
 		}
@@ -280,7 +281,7 @@ func TestAdoptResolvesContestedOwner(t *testing.T) {
 		}
 		_, err := c.Admin().AdoptBucket(t.Context(), client.BucketAdoption{Force: true})
 		must(t, err)
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		if report := c.checkBucket(false); report.Contested || report.Owner == old || report.Manifest.IsZero() || len(report.Others) > 0 {
 			t.Errorf("after the adoption: %+v", report)
 		}
@@ -291,20 +292,20 @@ func TestAdoptFindsOriginalWithoutTieredData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bucket := faultbucket.New()
 		neighbour := newInMemory(t, bucket)
-		<-time.After(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 		unrelated := neighbour.checkBucket(false).Owner
 		neighbour.close()
 		original := newInMemory(t, bucket)
 		original.produce(3)
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		old := original.checkBucket(false).Owner
 		heir, _ := recoverFrom(t, bucket, false)
-		<-time.After(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		if _, err := heir.Admin().AdoptBucket(t.Context(), client.BucketAdoption{}); status.CodeOf(err) != status.ConditionFailed {
 			t.Fatalf("adopting the objects of a running cluster: %v", err)
 		}
 		original.close()
-		<-time.After(archive.ActiveWithin)
+		virtual.Sleep(archive.ActiveWithin)
 		for _, want := range [][]string{{old}, nil} {
 			if got, err := heir.Admin().AdoptBucket(t.Context(), client.BucketAdoption{}); err != nil || !slices.Equal(got, want) {
 				t.Fatalf("adopted %v, %v; want %v", got, err, want)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // The children of a split have no segments yet, so their leaders recover the producer state from the parent.
@@ -17,7 +18,7 @@ func TestRecoveredClusterAcceptsWritesAfterSplitWithoutBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, bucket := newTiered(t)
 		must(t, c.Admin().SplitTopic(t.Context(), "orders", nil))
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.close()
 
 		there, _ := recoverFrom(t, bucket, false)

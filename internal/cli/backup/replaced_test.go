@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -77,7 +78,7 @@ func TestReplacedSegmentIsNotTakenForRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCompacted(t, nil)
 		c.putPadded("a0", "b0", "c0")
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		version := 0
 		supersede := func() {
 			version++
@@ -155,9 +156,9 @@ func TestReplacementCausesManifestAndPurgeRemovesOlderOnes(t *testing.T) {
 		bucket := faultbucket.New()
 		c := newInMemory(t, bucket, "partitions", "1", "compact", "true", "compact-within", "3m", "compact-after", "3m", "segment-age", "1s")
 		c.putPadded("a-superseded", "a1")
-		<-time.After(3 * time.Minute)
+		virtual.Sleep(3 * time.Minute)
 		c.awaitTexts("a1")
-		<-time.After(time.Minute + time.Second)
+		virtual.Sleep(time.Minute + time.Second)
 		checkRecovery := func() {
 			if there, _ := recoverFrom(t, copyBucket(bucket), true); paddedTexts(t, there.Client) != "a1" {
 				t.Errorf("the newest manifest has %q", paddedTexts(t, there.Client))
@@ -176,11 +177,11 @@ func TestReplacementCausesManifestAndPurgeRemovesOlderOnes(t *testing.T) {
 			return f
 		})
 		purged()
-		if <-time.After(2 * time.Second); purged() || !bucketHas(bucket, "superseded") {
+		if virtual.Sleep(2 * time.Second); purged() || !bucketHas(bucket, "superseded") {
 			t.Fatal("the purge is done although no piece can be deleted")
 		}
 		bucket.Inject(nil)
-		if <-time.After(20 * time.Second); !purged() || bucketHas(bucket, "superseded") {
+		if virtual.Sleep(20 * time.Second); !purged() || bucketHas(bucket, "superseded") {
 			t.Fatalf("done: %t, with the objects %q", purged(), bucket.Keys(""))
 		}
 		checkRecovery()
@@ -191,7 +192,7 @@ func TestUnfinishedErasureContinuesAfterRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, bucket := newInMemory(t, nil, "segment-age", "1s"), faultbucket.New()
 		c.putPadded("a", "x-secret")
-		<-time.After(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		dir := backup.InBucket(bucket)
 		_, err := dir.Repository.Create(t.Context(), erasingSource{c.node.Manifests}, archive.Config{})
 		if must(t, err); !bucketHas(bucket, "secret") {

@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -120,7 +121,7 @@ func reclaimRedisStreams(t *testing.T, disk *faultfs.FS) {
 		must(t, err)
 		t.Cleanup(func() { must(t, b.Close()) })
 		go redisstreams.New(t.Context(), redisstreams.Config{Broker: b.Streams}).Run()
-		<-time.After(30 * time.Second)
+		virtual.Sleep(30 * time.Second)
 		log, err := b.Topics.Lookup(catalog.RedisStreamTopic)
 		must(t, err)
 		if log.Info().Ranges[0].Start == 0 {

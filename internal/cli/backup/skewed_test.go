@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // The backup, which tools/skewed-backup.sh wrote with release dae24d8e, has reminders that are both scheduled and
@@ -21,7 +22,7 @@ func TestSkewedBackupDeliversEachJobOnce(t *testing.T) {
 		dir, disk := backup.NewDir(vfs.Default, "testdata/skewed"), newDisk()
 		about, _, err := dir.Load(t.Context(), "")
 		must(t, err)
-		<-time.After(time.Until(about.Ended.Add(time.Minute))) // the reminders are due
+		virtual.Sleep(time.Until(about.Ended.Add(time.Minute))) // the reminders are due
 		_, err = dir.Restore(t.Context(), archive.Target{FS: disk, Path: "/data"})
 		must(t, err)
 		for topic, name := range map[string]string{"reminders": "sender", "orders": "billing"} {

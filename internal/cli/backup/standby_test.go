@@ -25,6 +25,7 @@ import (
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -56,7 +57,7 @@ func withSites(t *testing.T, test func(*testing.T, *cluster, *faultbucket.Bucket
 // publish produces records and waits for the next recovery manifest.
 func (c *cluster) publish(records int) {
 	c.produce(records)
-	<-time.After(time.Minute + time.Second)
+	virtual.Sleep(time.Minute + time.Second)
 }
 
 func (s *site) follow() *standby.Follower {
@@ -251,7 +252,7 @@ func rolledBackSite(t *testing.T, fsync string) *site {
 	s.Source.Backups = c.backUp().Repository
 	must(t, s.round())
 	c.close()
-	<-time.After(time.Minute)
+	virtual.Sleep(time.Minute)
 	c = openInMemory(t, old, nil)
 	c.n = 2
 	c.produce(4)
@@ -385,7 +386,7 @@ func TestStandbyFollowsPartialManifestsOnlyIfAsked(t *testing.T) {
 				bucket.Remove(key)
 			}
 		}
-		<-time.After(5 * time.Minute)
+		virtual.Sleep(5 * time.Minute)
 		f := s.follow()
 		wantFailure(t, f.Round(t.Context()), status.Unavailable, "topic audit")
 		if lag := standbyMetric(t, f, "lag_seconds"); lag < 360 {
@@ -537,7 +538,7 @@ func TestStandbyDrillChangesNothingInBucket(t *testing.T) {
 			drill.publish(8)
 			drill.checkOrders("orders", client.FromStart(), 0, 28)
 			must(t, drill.Admin().DeleteTopic(t.Context(), "orders"))
-			<-time.After(2 * testGrace)
+			virtual.Sleep(2 * testGrace)
 			drill.close()
 		}
 	})
@@ -559,7 +560,7 @@ func TestStandbyFailsBackInSameBucket(t *testing.T) {
 			promoted := openInMemory(t, s.disk, bucket)
 			promoted.n = 20
 			promoted.publish(3)
-			<-time.After(archive.ActiveWithin)
+			virtual.Sleep(archive.ActiveWithin)
 			must(t, back.round())
 			back.wantRecords(23)
 		})
@@ -593,7 +594,7 @@ func TestStandbyPromotionSuspendsRetentionOnlyIfOld(t *testing.T) {
 		c.publish(0)
 		c.close()
 		for suspended, wait := range []time.Duration{20 * time.Minute, time.Hour} {
-			<-time.After(wait)
+			virtual.Sleep(wait)
 			done, err := s.crashed().promote(standby.PromoteOptions{Drill: true})
 			if must(t, err); len(done.Restored.Later) != suspended {
 				t.Errorf("after another %v, the promotion suspended %v", wait, done.Restored.Later)
@@ -608,7 +609,7 @@ func TestStandbySwitchoverAndFailbackLoseNothing(t *testing.T) {
 			c.produce(2)
 			_, err := c.Admin().SetReadOnly(t.Context(), true)
 			must(t, err)
-			<-time.After(10 * time.Second)
+			virtual.Sleep(10 * time.Second)
 			_, err = s.promote(standby.PromoteOptions{})
 			must(t, err)
 			if _, err := c.Admin().SetReadOnly(t.Context(), false); err == nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/standby"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -71,7 +72,7 @@ func TestStandbyReportsMissingSegment(t *testing.T) {
 func TestStandbyDoesNotConfirmAbandonedPromotion(t *testing.T) {
 	withSites(t, func(t *testing.T, c *cluster, _ *faultbucket.Bucket, s *site) {
 		ok(c.Admin().SetReadOnly(t.Context(), true))
-		<-time.After(10 * time.Second)
+		virtual.Sleep(10 * time.Second)
 		for range 2 {
 			expect(t, "lossless", ok(s.promote(standby.PromoteOptions{})).Lossless, "true")
 		}

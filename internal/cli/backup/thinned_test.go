@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/native"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -108,7 +109,7 @@ func TestRestoredTopicLacksRecordsOfUnfinishedErasure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newInMemory(t, nil, "partitions", "1", "segment-age", "1s")
 		c.place(0, 0, "abab")
-		<-time.After(time.Minute) // the segment is sealed
+		virtual.Sleep(time.Minute) // the segment is sealed
 		c.place(0, 4, "b")
 		orders, err := c.node.Topics.Lookup("orders")
 		must(t, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -33,7 +34,7 @@ func TestEveryRestoreSeeksByTimeAndSummarizesAgain(t *testing.T) {
 		p, err := orders.Partition(0)
 		must(t, err)
 		must(t, p.Trim(ctx, 1))
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 
 		expect := func(what string, there *cluster, topic string) {
 			found, err := there.node.Topics.Lookup(topic)

@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/authz"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -216,7 +217,7 @@ func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
 					} else if !reflect.DeepEqual(got, want) {
 						t.Errorf("%s: %s: got %+v, but %s got %+v", server.name, name, got, servers[0].name, want)
 					}
-					time.Sleep(200 * time.Millisecond) // stay below the rate limit of the audit log
+					virtual.Sleep(200 * time.Millisecond) // stay below the rate limit of the audit log
 				}
 			}
 		})

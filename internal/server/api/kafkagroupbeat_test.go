@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -27,7 +28,7 @@ func TestKafkaPatternMatchesOnlyPermittedTopics(t *testing.T) {
 			app := b.kafkaUser("acme", "app", "read:*", step[0])
 			var names []string
 			for range 2 {
-				time.Sleep(5 * time.Second)
+				virtual.Sleep(5 * time.Second)
 				res, err := app.Beat(ctx, &tickets, member, beat)
 				check(t, err)
 				member.Generation, beat, names = res.Epoch, &peerpb.KafkaBeat{RebalanceTimeoutMs: -1}, nil

@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/authz"
 	"github.com/quirelog/quire/internal/state/kafkatxn"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -98,7 +99,7 @@ func TestDeletedTenantLosesTransactionalIDs(t *testing.T) {
 		check(t, b.backend.Topics.DeleteTopic(t.Context(), "acme0/default/orders"))
 		access(quirev1.AccessRequest_ACTION_REVOKE, "acme0", "acme0-app")
 		access(quirev1.AccessRequest_ACTION_DELETE_TENANT, "", "acme0")
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		access(quirev1.AccessRequest_ACTION_CREATE_TENANT, "", "acme0")
 		wantTxnProducers(t, users[0], 1)
 		wantTxnProducers(t, b.kafkaUser("acme0", "acme0-app", "write:orders").kafka)

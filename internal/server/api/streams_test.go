@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestReaderRenewsStreamWithoutWritePermissionOrCharge(t *testing.T) {
@@ -15,7 +16,7 @@ func TestReaderRenewsStreamWithoutWritePermissionOrCharge(t *testing.T) {
 		_, _, err := b.admin.Streams().Create(t.Context(), "chat", api.StreamConfig{ContentType: "text/plain", TTL: 20}, nil, always)
 		check(t, err)
 		for i := range 4 {
-			time.Sleep(15 * time.Second)
+			virtual.Sleep(15 * time.Second)
 			login := b.createIdentity(identity{right: "read"}, api.StreamTopic)
 			if code, _ := b.sendHTTP(login, "", &operation{route: "GET /v1/stream/chat"}); code != "" {
 				t.Fatalf("read %d failed: %s", i+1, code)

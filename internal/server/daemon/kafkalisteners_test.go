@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -56,7 +57,7 @@ func startListenerCluster(t *testing.T) *listenerCluster {
 		}
 		t.Cleanup(func() { <-ended })
 	}
-	<-time.After(2 * time.Second) // until every node knows that the others are alive
+	virtual.Sleep(2 * time.Second) // until every node knows that the others are alive
 	return c
 }
 
@@ -127,7 +128,7 @@ func TestKafkaClientsGetAddressesOfTheirListener(t *testing.T) {
 		defer native.Close()
 		_, err = native.Admin().CreateTopic(ctx, "orders", client.TopicConfig{Settings: map[string]string{"partitions": strconv.Itoa(partitions)}})
 		c.check(err)
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		for _, addresses := range [][]string{{"inside:13", "inside:23", "inside:33"}, {"outside:14", "outside:24"}} {
 			for _, seed := range addresses {
 				c.checkAddresses(seed, addresses)

@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -53,7 +54,7 @@ func startWatchedCluster(t *testing.T, settings map[string]string) *watchedClust
 		t.Cleanup(stop)
 		c.registries, c.stop = append(c.registries, cfg.Node.Registry), append(c.stop, stop)
 	}
-	<-time.After(2 * time.Second) // until all are voters
+	virtual.Sleep(2 * time.Second) // until all are voters
 	var err error
 	c.operator, err = client.Dial(t.Context(), loopbackPort(11), client.WithDialer(c.network.Dial))
 	must(t, err)
@@ -160,7 +161,7 @@ func TestOpenKafkaTransactionIsNamedEverywhereUntilAborted(t *testing.T) {
 		}
 		wantPhrases(t, c.problems(), "[]")
 
-		<-time.After(61 * time.Second)
+		virtual.Sleep(61 * time.Second)
 		for _, d := range diagnoses() {
 			wantPhrases(t, d, "warning kafka_transaction: ", "open for 1m", "times out in 8m")
 		}
@@ -211,7 +212,7 @@ func TestWhyNamesKafkaTransactionWithPendingOffsets(t *testing.T) {
 		res, err := (&kmsg.AddOffsetsToTxnRequest{TransactionalID: "billing", ProducerID: id, ProducerEpoch: epoch, Group: "k"}).RequestWith(ctx, p)
 		must(t, err)
 		must(t, kerr.ErrorForCode(res.ErrorCode))
-		<-time.After(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		wantPhrases(t, c.text(c.operator.WhyKafkaGroup(ctx, "orders", "k")), `"billing"`, `offsets for Kafka group "k" are pending`)
 		wantPhrases(t, c.text(c.operator.Why(ctx, "orders", client.FromStart())), "ok empty", "[]")
 	})
@@ -231,7 +232,7 @@ func TestStatusNamesKafkaTransactionThatCannotFinish(t *testing.T) {
 		defer cancel()
 		for ctx.Err() == nil { // the retries of a producer must not hide how long it has waited
 			_, _ = commit.RequestWith(ctx, p.SeedBrokers()[0])
-			<-time.After(time.Second)
+			virtual.Sleep(time.Second)
 		}
 		wantPhrases(t, c.problems(), "kafka_transaction_stuck", "Critical:true", `"billing"`, "has been committing", "did not respond")
 		if _, err := c.operator.Admin().AbortKafkaTransaction(t.Context(), reference); status.CodeOf(err) != status.ConditionFailed {
@@ -246,7 +247,7 @@ func TestPartitionsNameKafkaTransactionWithoutItsEntry(t *testing.T) {
 		c.open(c.producer("billing"), 0, 1, 2, 3, 4, 5)
 		c.stop[2]()
 		c.stop[1]()
-		<-time.After(5 * time.Second) // until no lease is left
+		virtual.Sleep(5 * time.Second) // until no lease is left
 		list, err := c.operator.Admin().KafkaTransactions(t.Context(), client.KafkaTransactionQuery{Topic: "orders"})
 		wantPhrases(t, fmt.Sprintf("%+v %v", list, err), "TransactionalID:billing", "State:unknown", "HeldRecords:1")
 	})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestRedisRunsCommandsOnceDaemonIsReady(t *testing.T) {
@@ -45,7 +46,7 @@ func TestReadinessWaitsForRedisTopicsUntilTimeout(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			topicsExist := make(chan struct{})
 			startup := newRedisStartup(topicsExist)
-			time.Sleep(time.Minute) // the time that it takes to join does not count
+			virtual.Sleep(time.Minute) // the time that it takes to join does not count
 			defer time.AfterFunc(creation, func() { close(topicsExist) }).Stop()
 			began := time.Now()
 			err := startup.wait(t.Context())

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -44,7 +45,7 @@ func TestSecretIsReplacedUnderLoad(t *testing.T) {
 		c.step(admin, client.RetireSecret, false)
 		c.step(admin, client.RetireSecret, false)
 		c.wantProblem(admin, "secret_rotation", "n1, n3 has a retired secret")
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		c.wantRecords(admin, acknowledged+stop())
 
 		c.stop(c.n3)
@@ -70,7 +71,7 @@ func TestRetiredSecretIsRejected(t *testing.T) {
 		create(t, admin, "orders", "log")
 		stop := c.load(c.client(c.n2, ""), 5*time.Second)
 		c.stop(c.n3)
-		<-time.After(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		c.n1.setFiles(oldSecret, newSecret)
 		c.n2.setFiles(oldSecret, newSecret)
 		c.step(admin, client.RetireSecret, true)
@@ -97,7 +98,7 @@ func TestAuthorityIsReplacedUnderLoad(t *testing.T) {
 		c.wantRejected(admin, client.SwitchCA, false, "quire cluster ca start")
 
 		c.stop(c.n3) // it misses the start and the switch
-		<-time.After(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		pin := c.step(admin, client.StartCA, false).NextPin
 		c.wantProblem(admin, "ca_rotation", "quire cluster ca switch")
 		c.wantRejected(admin, client.FinishCA, true, "quire cluster ca switch")
@@ -117,7 +118,7 @@ func TestAuthorityIsReplacedUnderLoad(t *testing.T) {
 		acknowledged := stop()
 		must(t, app.Close())
 		c.stop(c.n1) // it misses the finish
-		<-time.After(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		if r := c.step(admin, client.FinishCA, false); r.Pin != pin || r.CAStage != "stable" {
 			t.Errorf("after the finish: %+v", r)
 		}

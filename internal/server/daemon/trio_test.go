@@ -20,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -48,7 +49,7 @@ func (m *member) setFiles(secret, next string) {
 }
 
 func startTrio(t *testing.T) *trio {
-	<-time.After(30 * 365 * 24 * time.Hour) // the bubble's clock starts before any CA is valid
+	virtual.Sleep(30 * 365 * 24 * time.Hour) // the bubble's clock starts before any CA is valid
 	c := &trio{t: t, net: pipenet.New()}
 	var joined sync.WaitGroup
 	for i, m := range []**member{&c.n1, &c.n2, &c.n3} {
@@ -62,7 +63,7 @@ func startTrio(t *testing.T) *trio {
 		})
 	}
 	joined.Wait()
-	<-time.After(2 * time.Second) // until all are voters
+	virtual.Sleep(2 * time.Second) // until all are voters
 	return c
 }
 

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestClaimIsEndedThroughAnyNode(t *testing.T) {
@@ -15,11 +17,11 @@ func TestClaimIsEndedThroughAnyNode(t *testing.T) {
 		c := startCluster(t, 3)
 		c.do(0, "PUT", "/v1/topics/orders", "")
 		c.do(0, "POST", mail+"/claim", "")
-		<-time.After(30 * time.Second) // the nodes learn of each other, and the queue finds its place
+		virtual.Sleep(30 * time.Second) // the nodes learn of each other, and the queue finds its place
 		for node := range 3 {
 			claimed, began := make(chan string, 1), time.Now()
 			go func() { claimed <- c.do(node, "POST", mail+"/claim?wait=50s&worker=w1", "") }()
-			<-time.After(time.Second)
+			virtual.Sleep(time.Second)
 			c.do((node+1)%3, "POST", mail+"/claims/end", `{"worker":"w1"}`)
 			if got := <-claimed; got != "" || time.Since(began) > 2*time.Second {
 				t.Errorf("the claim at node %d returned %q after %v", node, got, time.Since(began))

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // pipes is a listener of unbuffered in-memory connections, on which a write blocks until the client reads.
@@ -97,7 +99,7 @@ func TestClaimWaitsForMemoryOfStalledClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openPipeSite(t)
 		stalled := s.send("POST", "log/queues/a/claim?max=8", "")
-		<-time.After(5 * contendedStall)
+		virtual.Sleep(5 * contendedStall)
 		if used := s.server.MemoryInUse(); used != pipeSiteMemory/2 {
 			t.Fatalf("an unread claim holds %d bytes while no request waits, want half of the memory", used)
 		}

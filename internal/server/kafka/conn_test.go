@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/kafka"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func wantCode(t *testing.T, what string, got int16, want error) {
@@ -72,7 +73,7 @@ func TestSilentAndSlowConnectionsAreClosed(t *testing.T) {
 		if d := slow.awaitClose(); d > 11*time.Second {
 			t.Errorf("a client that sends a byte per second was closed after %s", d)
 		}
-		time.Sleep(2 * time.Second)
+		virtual.Sleep(2 * time.Second)
 	})
 }
 

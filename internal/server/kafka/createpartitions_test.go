@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // growth returns a request for count partitions, which assigns one new partition to each of the given nodes.
@@ -125,7 +126,7 @@ func TestSeeksAndTrimsStayWithinTheirPartition(t *testing.T) {
 			b.wantOffsets(11, 1, 0, 0, 0)
 			b.wantOffsets(22, 5, 2, 0, 0)
 			b.wantOffsets(api.KafkaHighestTime, 8, 5, 2, 2)
-			time.Sleep(3 * time.Second)
+			virtual.Sleep(3 * time.Second)
 		}
 		if b.catalogEntry().Ranges[0].Segments[0].Times == nil {
 			t.Error("the first range has no time summary")
@@ -136,7 +137,7 @@ func TestSeeksAndTrimsStayWithinTheirPartition(t *testing.T) {
 		}{{3, []int64{0, 0, 0, 2}}, {1, []int64{0, 4, 0, 2}}, {0, []int64{1, 4, 0, 2}}, {0, []int64{3, 4, 0, 2}}, {0, []int64{7, 4, 0, 2}}} {
 			_, err := b.admin.Kafka().DeleteRecords(t.Context(), "t", trim.partition, trim.starts[trim.partition])
 			check(t, err)
-			time.Sleep(3 * time.Second)
+			virtual.Sleep(3 * time.Second)
 			b.wantOffsets(api.KafkaEarliest, trim.starts...)
 			b.wantOffsets(0, trim.starts...)
 			next := trim.starts
@@ -197,7 +198,7 @@ func TestSeeksAndTrimsSkipCompactedRecords(t *testing.T) {
 		b.wantOffsets(api.KafkaHighestTime, 2)
 		b.dial().setConfig("t", "cleanup.policy", "compact,delete")
 		check(t, b.setNatively("t", "compact-within", "1m"))
-		time.Sleep(5 * time.Minute)
+		virtual.Sleep(5 * time.Minute)
 		for timestamp, want := range map[int64]int64{api.KafkaEarliest: 0, api.KafkaHighestTime: 6, 0: 4, 22: 6, 24: -1} {
 			b.wantOffsets(timestamp, want)
 		}

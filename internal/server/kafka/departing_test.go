@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestDeadNodeStaysInMetadataAfterItsGroupsHaveMoved(t *testing.T) {
@@ -19,7 +21,7 @@ func TestDeadNodeStaysInMetadataAfterItsGroupsHaveMoved(t *testing.T) {
 			return len(roundTrip[*kmsg.MetadataResponse](c, &kmsg.MetadataRequest{Version: 9}).Brokers)
 		}
 		check(t, nodes[2].node.Close())
-		time.Sleep(8 * time.Second)
+		virtual.Sleep(8 * time.Second)
 		if n := listed(); n != 3 {
 			t.Errorf("metadata lists %d nodes after 8 s, want 3", n)
 		}
@@ -29,7 +31,7 @@ func TestDeadNodeStaysInMetadataAfterItsGroupsHaveMoved(t *testing.T) {
 				t.Errorf("the dead node coordinates group %d", group)
 			}
 		}
-		time.Sleep(4 * time.Second)
+		virtual.Sleep(4 * time.Second)
 		if n := listed(); n != 2 {
 			t.Errorf("metadata lists %d nodes after 12 s, want 2", n)
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // restored starts another broker from a backup that it takes now.
@@ -131,11 +132,11 @@ func TestEpochEndsSurviveGrowthCompactionAndRetention(t *testing.T) {
 		verify(6)
 		b.dial().setConfig("t", "cleanup.policy", "compact,delete")
 		b.dial().setConfig("t", "max.compaction.lag.ms", "60000")
-		time.Sleep(3 * time.Minute)
+		virtual.Sleep(3 * time.Minute)
 		verify(1)
 
 		b.dial().setConfig("t", "retention.ms", "1000")
-		time.Sleep(3 * time.Minute)
+		virtual.Sleep(3 * time.Minute)
 		b.wantOffsets(api.KafkaEarliest, 6)
 		c := b.dial()
 		c.wantEpochEnd(0, epochs[0], 3, epochs[0]) // only the ends of the ranges are still known

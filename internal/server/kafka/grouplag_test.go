@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/state/diagnosis"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // readers returns the listing of groups, read one entry at a time.
@@ -70,7 +71,7 @@ func TestKafkaGroupsAreListedWithLag(t *testing.T) {
 			t.Errorf("the description is %v", d)
 		}
 
-		time.Sleep(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		families, err := registry.Gather()
 		check(t, err)
 		sums := map[string]float64{}
@@ -116,10 +117,10 @@ func TestKafkaGroupIsDiagnosed(t *testing.T) {
 		commit(5)
 		second := b.dial()
 		second.send(joinRequest("g", "orders"))
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		expect(diagnosis.Rebalancing)
 		second.receive(&kmsg.JoinGroupResponse{Version: 3})
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		expect(diagnosis.NoMembers)
 	})
 }

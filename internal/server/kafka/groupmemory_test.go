@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/kafka"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 const groupMemory = 64 << 10
@@ -84,7 +85,7 @@ func TestIdleGroupsAreUnloadedWithinTheirShare(t *testing.T) {
 		if err := commitWithMetadata(c, "one-more", "", -1, 0); err != kerr.CoordinatorNotAvailable || !strings.Contains(b.groupLimit(), "as many Kafka groups") {
 			t.Errorf("one more group got %v, and the status has %q", err, b.groupLimit())
 		}
-		<-time.After(6 * time.Minute)
+		virtual.Sleep(6 * time.Minute)
 		if used, cause := b.node.Coordinator.KafkaGroupBytes(), b.groupLimit(); used != 0 || cause != "" {
 			t.Errorf("later, the groups use %d bytes, and the status has %q", used, cause)
 		}
@@ -108,7 +109,7 @@ func TestFullGroupMemoryRejectsOnlyNewMembers(t *testing.T) {
 		check(t, commitWithMetadata(c, "first", first, 1, 5))
 		check(t, commitWithMetadata(c, "self-assigned", "", -1, 5))
 
-		<-time.After(2 * time.Minute) // the sessions expire
+		virtual.Sleep(2 * time.Minute) // the sessions expire
 		_, err = joinAlone(c, "late")
 		check(t, err)
 	})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func (b *testBroker) groupTopic(name string, partitions int) {
@@ -196,7 +197,7 @@ func TestJoinWaitsForSlowMember(t *testing.T) {
 		first := slow.joinAlone("g", "orders")
 		waiting.send(joinRequest("g", "orders"))
 		for range 40 { // far longer than the session of the waiting member
-			time.Sleep(3 * time.Second)
+			virtual.Sleep(3 * time.Second)
 			expectCode(t, slow.heartbeat("g", first), kerr.RebalanceInProgress)
 		}
 		again := joinRequest("g", "orders")
@@ -320,7 +321,7 @@ func TestAbandonedCommitDoesNotRewind(t *testing.T) {
 		b.groupTopic("orders", 1)
 		abandoned := b.dial()
 		expectCode(t, abandoned.commit(commitRequest("g", "orders", 0, 10)), nil)
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		current := b.dial()
 		expectCode(t, current.commit(commitRequest("g", "orders", 0, 30)), nil)
 		expectCode(t, abandoned.commit(commitRequest("g", "orders", 0, 20)), kerr.NotCoordinator)
@@ -344,7 +345,7 @@ func TestOffsetsBelongToTopicID(t *testing.T) {
 		if b.groupTopic("orders", 1); c.committed("g", "orders", 0) != -1 {
 			t.Error("the new topic has the offsets of the old one")
 		}
-		time.Sleep(21 * time.Minute)
+		virtual.Sleep(21 * time.Minute)
 		if names := b.dial().listGroups(); names != nil {
 			t.Errorf("the groups %v are left", names)
 		}
@@ -359,9 +360,9 @@ func TestGroupCanBeDeletedAsSoonAsLastSessionEnds(t *testing.T) {
 		session := time.Duration(joinRequest("g").SessionTimeoutMillis) * time.Millisecond
 		for range 2 { // the sessions end at different times between two rounds of maintenance
 			c.joinAlone("g", "orders", 0)
-			time.Sleep(session - 50*time.Millisecond)
+			virtual.Sleep(session - 50*time.Millisecond)
 			expectCode(t, c.deleteGroup("g"), kerr.NonEmptyGroup)
-			time.Sleep(100 * time.Millisecond)
+			virtual.Sleep(100 * time.Millisecond)
 			expectCode(t, c.deleteGroup("g"), nil)
 		}
 	})

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestOffsetsCommitWithTheirTransaction(t *testing.T) {
@@ -25,7 +27,7 @@ func TestOffsetsCommitWithTheirTransaction(t *testing.T) {
 				c, want := b.dial(), int64(0)
 				for _, end := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryCommit} {
 					check(t, s.PollRecords(t.Context(), 1).Err())
-					time.Sleep(time.Minute) // the client closes its idle connections
+					virtual.Sleep(time.Minute) // the client closes its idle connections
 					check(t, s.Begin())
 					check(t, s.ProduceSync(t.Context(), &kgo.Record{Topic: "out"}).FirstErr())
 					committed, err := s.End(t.Context(), end)
@@ -87,7 +89,7 @@ func TestStableFetchWaitsForTransaction(t *testing.T) {
 		expectCode(t, w.write(c, "g", 5), kerr.InvalidTxnState)
 		w.begin()
 		expectCode(t, w.write(c, "g", 5), nil)
-		time.Sleep(8 * time.Second)
+		virtual.Sleep(8 * time.Second)
 		expectStable(-1, kerr.UnstableOffsetCommit)
 		expectCode(t, c.deleteGroup("g"), kerr.NonEmptyGroup)
 		w.end()
@@ -98,7 +100,7 @@ func TestStableFetchWaitsForTransaction(t *testing.T) {
 		if expectStable(-1, kerr.UnstableOffsetCommit); c.committed("g", "in", 0) != 5 {
 			t.Error("a pending offset is visible")
 		}
-		time.Sleep(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		expectStable(5, nil)
 		expectCode(t, w.write(c, "g", 9), kerr.InvalidProducerEpoch)
 		expectCode(t, w.write(c, "other", 9), kerr.InvalidProducerEpoch)

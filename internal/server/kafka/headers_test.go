@@ -15,6 +15,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/format/kafkarecords"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -37,7 +38,7 @@ func TestLargestHeadersSurviveQueueAndRedrive(t *testing.T) {
 				t.Fatalf("claimed %d jobs: %v", len(jobs), err)
 			}
 			check(t, jobs[0].Reject(ctx, "no"))
-			<-time.After(time.Second)
+			virtual.Sleep(time.Second)
 			if n, err := redrive(ctx); n != 1 || err != nil {
 				t.Fatalf("settled %d dead letters: %v", n, err)
 			}

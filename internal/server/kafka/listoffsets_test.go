@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // listOffsets asks for each of the timestamps in partition 0 of the topic "t".
@@ -53,7 +55,7 @@ func TestListOffsetsFindsUnorderedTimesWithEveryCompression(t *testing.T) {
 			check(t, err)
 			for range 2 { // before and after the segment has a summary
 				expect(map[int64]result{-3: {8, 70}, -2: {4, -1}, 0: {4, 40}, 41: {5, 60}, 61: {8, 70}, 71: {-1, -1}})
-				time.Sleep(3 * time.Second)
+				virtual.Sleep(3 * time.Second)
 			}
 		})
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/quirelog/quire/internal/server/authz"
 	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // securedBroker requires a login.
@@ -148,7 +149,7 @@ func TestEarlierTokenGainsSCRAMAtNextLogin(t *testing.T) {
 		synctest.Wait()
 		b.dial().logIn(scram256("shop", token), kerr.SaslAuthenticationFailed)
 		b.dial().logIn(plain.Auth{User: "shop", Pass: token}.AsMechanism(), nil)
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		b.dial().logIn(scram256("shop", token), nil)
 		entries, _, _ := b.node.Access.AccessEntries()
 		released := regexp.MustCompile(`^{"v":1,"roles":\["admin"\],"tokens":\[{"sha256":"\w{64} [^"]{256}","created":-?\d+,"used":\d+}\]}$`)
@@ -175,7 +176,7 @@ func TestBearerSessionLastsWhileItIsRenewed(t *testing.T) {
 			if got := c.logIn(oauth.Auth{Zid: "shop", Token: "ey.shop.x"}.AsMechanism(), nil).SessionLifetimeMillis; got != bearerLifetime.Milliseconds() {
 				t.Errorf("the session lasts %d ms", got)
 			}
-			time.Sleep(bearerLifetime)
+			virtual.Sleep(bearerLifetime)
 		}
 		if d := c.awaitClose(); d.Truncate(time.Second) != oidc.MaxClockSkew {
 			t.Errorf("closed %s after the token expired", d)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -25,7 +26,7 @@ func TestMarkerForKafkaGoLiesBelowItsFetch(t *testing.T) {
 			_, err := b.admin.Log().Append(t.Context(), "t", &record.Record{Key: []byte(key), Deleted: i == 3}, api.WriteOptions{})
 			check(t, err)
 		}
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		c := b.dial()
 		for _, tc := range []struct {
 			version  int16

@@ -24,6 +24,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -262,10 +263,10 @@ func TestBurstBeyondBacklogIsStoredInOrder(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(3 * time.Second)
+		virtual.Sleep(3 * time.Second)
 		release()
 		senders.Wait()
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		b.wantEnd("t", 1+connections*batches)
 		next := map[byte]int{}
 		for _, r := range b.readTopic("t", 1+connections*batches)[1:] {
@@ -288,7 +289,7 @@ func TestShutdownStoresBatchesThatWereSentWithoutAcks(t *testing.T) {
 		release := fs.HoldSyncs()
 		go func() { _, _ = c.Write(slices.Repeat(frameOf(req), batches)) }()
 		time.AfterFunc(7*time.Second, release)
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		start := time.Now()
 		check(t, b.server.Shutdown(t.Context()))
 		if b.wantEnd("t", batches); time.Since(start) > 8*time.Second {
@@ -310,7 +311,7 @@ func TestShutdownLogsProducerWithoutAcksThatKeepsSending(t *testing.T) {
 				_, err = c.Write(frameOf(req))
 			}
 		})
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		if b.server.Shutdown(ctx) == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // startCrowdedBroker starts a broker with memory for a few hundred producers, and the topics a and b.
@@ -58,7 +59,7 @@ func TestIdleProducersMakeRoomInOtherPartitions(t *testing.T) {
 		if synctest.Wait(); !b.reportsLimit() || strings.Count(log.String(), "rejects new idempotent producers") != 1 {
 			t.Errorf("the status or the log does not name the limit once:\n%s", &log)
 		}
-		time.Sleep(producers.CrowdedLifetime + time.Second)
+		virtual.Sleep(producers.CrowdedLifetime + time.Second)
 		if b.reportsLimit() {
 			t.Error("the status still reports the limit")
 		}
@@ -69,7 +70,7 @@ func TestIdleProducersMakeRoomInOtherPartitions(t *testing.T) {
 			t.Errorf("beside the idle producers of another topic, %d were admitted, want about %d", n, inA)
 		}
 		// A producer that was dropped continues with its next sequence number.
-		time.Sleep(producers.CrowdedLifetime + time.Second)
+		virtual.Sleep(producers.CrowdedLifetime + time.Second)
 		wantCode(t, "a producer that returns", b.dial().produce(produceRequest("a", encodeBatch(0, 1, "x"))).ErrorCode, nil)
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -63,7 +64,7 @@ func TestIsolationLevelsOfFetchAndListOffsets(t *testing.T) {
 		b := startBroker(t)
 		b.partitioned("t", 1)
 		b.openTxn("a")(kgo.TryCommit)
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		began, end := time.Now().UnixMilli(), b.openTxn("b")
 		b.openTxn("c")(kgo.TryCommit)
 		b.openTxn("d")(kgo.TryAbort)
@@ -88,7 +89,7 @@ func TestKafkaGroupResetStopsAtOpenTransaction(t *testing.T) {
 		b.partitioned("t", 1)
 		b.openTxn("a")(kgo.TryCommit)
 		defer b.openTxn("b")(kgo.TryCommit)
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		group, later := b.nativeClient().KafkaGroup("t", "g"), time.Now()
 		b.openTxn("c")(kgo.TryCommit)
 		for name, c := range map[string]struct {
@@ -131,21 +132,21 @@ func TestTransactionsFeedNativeReadersOnEveryNode(t *testing.T) {
 				ends = append(ends, client.FromCursor(end.Cursor))
 				wantStream(t, c, client.FromStart(), "a")
 			}
-			time.Sleep(3 * time.Second)
+			virtual.Sleep(3 * time.Second)
 			group.wantEachOnce(t, "the held group", 1)
 			queue.wantEachOnce(t, "the held queue", 1)
 			if d, err := clients[0].Queue("t", "q").Describe(ctx); err != nil || d.Counts.Ready != 0 {
 				t.Errorf("the held queue has %+v: %v", d.Counts, err)
 			}
 			commit(kgo.TryCommit)
-			time.Sleep(time.Second)
+			virtual.Sleep(time.Second)
 			group.wantEachOnce(t, "the group", 7)
 			queue.wantEachOnce(t, "the queue", 7)
 			b.openTxn("z")(kgo.TryAbort)
 			for i, c := range clients {
 				wantStream(t, c, ends[i], "b c d e f g")
 			}
-			time.Sleep(25 * time.Second)
+			virtual.Sleep(25 * time.Second)
 			if d, err := clients[0].Group("t", "g").Describe(ctx); err != nil || d.Lag.Records != 0 {
 				t.Errorf("after an abort, the group lags by %+v: %v", d.Lag, err)
 			}
@@ -167,7 +168,7 @@ func TestMarkerWakesFetchesOnEveryNode(t *testing.T) {
 			conns = append(conns, b.dial())
 			conns[i].send(req)
 		}
-		time.Sleep(5200 * time.Millisecond)
+		virtual.Sleep(5200 * time.Millisecond)
 		end(kgo.TryCommit)
 		committed := time.Now()
 		for i, c := range conns {
@@ -186,13 +187,13 @@ func TestOnlyCommittedRecordsSupersede(t *testing.T) {
 		expectCode(t, b.dial().create(creation("t", 1, "cleanup.policy=compact", "max.compaction.lag.ms=10000")).ErrorCode, nil)
 		b.openTxn("a1", "b1", "c1")(kgo.TryCommit)
 		b.openTxn("a2")(kgo.TryAbort)
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		abort := b.openTxn("b2")
 		b.openTxn("c2")(kgo.TryCommit)
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		b.wantFetched(0, "a1 b1 c1 b2 c2", 6, 4)
 		abort(kgo.TryAbort)
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		b.wantFetched(0, "a1 b1 c2", 6, 6)
 	})
 }
@@ -203,7 +204,7 @@ func TestAbortedRecordsLeaveDiskAndMemory(t *testing.T) {
 		b.partitioned("t", 1)
 		b.openTxn("a")(kgo.TryAbort)
 		b.openTxn("b")(kgo.TryCommit)
-		time.Sleep(2*time.Hour + 10*time.Minute)
+		virtual.Sleep(2*time.Hour + 10*time.Minute)
 		b.wantFetched(0, "b", 2, 2)
 		if led := b.node.Topics.LedTxns(); len(led) > 0 {
 			t.Errorf("the partition remembers %+v", led)
@@ -218,7 +219,7 @@ func TestErasureWaitsForOpenTransaction(t *testing.T) {
 		admin, commit, abort := b.nativeClient().Admin(), b.openTxn("a1", "b1"), b.openTxn("c1")
 		_, err := admin.EraseKeys(ctx, "t", []byte("a"))
 		check(t, err)
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		if e, err := admin.KeyErasure(ctx, "t", 1); err != nil || !strings.Contains(e.WaitingFor, "open at offset 0 of partition 0") {
 			t.Errorf("got %+v, %v", e, err)
 		}
@@ -241,11 +242,11 @@ func TestManyAbortsArePurgedAtOnce(t *testing.T) {
 			check(t, c.ProduceSync(ctx, &kgo.Record{Topic: "t", Value: fmt.Append(nil, i)}).FirstErr())
 			check(t, c.EndTransaction(ctx, i == 500))
 		}
-		time.Sleep(30 * time.Second)
+		virtual.Sleep(30 * time.Second)
 		if led := b.node.Topics.LedTxns(); len(led) != 1 || led[0].Spans != aborts || led[0].CountedSpans >= 10 {
 			t.Errorf("got %+v, want the spans remembered, but exempt from the limit", led)
 		}
-		time.Sleep(90 * time.Second)
+		virtual.Sleep(90 * time.Second)
 		if led := b.node.Topics.LedTxns(); len(led) > 0 && led[0].Spans >= 10 {
 			t.Errorf("the partition remembers %+v", led)
 		}
@@ -267,7 +268,7 @@ func TestTieredTransactionsStayFiltered(t *testing.T) {
 			check(t, topic.SealOpenSegment(t.Context(), topic.Info().Ranges[0]))
 			b.openTxn("x")(kgo.TryAbort)
 		}
-		time.Sleep(10 * time.Minute)
+		virtual.Sleep(10 * time.Minute)
 		if all := b.catalogEntry().Ranges[0].Segments; !slices.ContainsFunc(all, func(g catalog.SealedSegment) bool { return g.Released() && g.Users == 3 }) {
 			t.Fatalf("the records are not only in the bucket: %+v", all)
 		}
@@ -291,7 +292,7 @@ func TestRestoredClusterHidesUncommittedRecords(t *testing.T) {
 		b = b.restored()
 		c := b.nativeClient()
 		wantStream(t, c, client.FromStart(), "b")
-		time.Sleep(10 * time.Second)
+		virtual.Sleep(10 * time.Second)
 		wantStream(t, c, client.FromStart(), "b d")
 		b.wantFetched(1, "b d", 4, 4)
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -186,7 +187,7 @@ func TestFetchWaitsForNativeWriterWithoutHoldingMemory(t *testing.T) {
 		idle := b.server.MemoryInUse()
 		roundTrip[*kmsg.FetchResponse](c, fetchRequest("t", 0, 0)) // the consumer now counts as behind
 		c.send(fetchRequest("t", 1, 20*time.Second))
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		if n := b.server.MemoryInUse() - idle; n != 0 {
 			t.Errorf("a waiting fetch holds %d bytes", n)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/state/kafkatxn"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // rawProducer is a transactional producer for the topic t that retries nothing.
@@ -210,9 +211,9 @@ func TestDelayedEndTxnDoesNotEndNextTransaction(t *testing.T) {
 func TestOverdueTransactionIsAborted(t *testing.T) {
 	synctest.Test(t, withProducer(func(t *testing.T, b *testBroker, p rawProducer) {
 		p.open("a", "b")
-		time.Sleep(rawProducerTimeout - time.Second)
+		virtual.Sleep(rawProducerTimeout - time.Second)
 		p.write(0, "in time", nil)
-		time.Sleep(4 * time.Second)
+		virtual.Sleep(4 * time.Second)
 		b.wantSettled()
 		p.write(0, "late", kerr.InvalidProducerEpoch)
 		expectCode(t, p.addIn(3, 0)[0].ErrorCode, kerr.ProducerFenced)
@@ -235,7 +236,7 @@ func TestLateBeginIsAbortedByItsPartition(t *testing.T) {
 		check(t, <-begun)
 		p.write(1, "stray", nil)
 		p.open("b")
-		time.Sleep(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		p.write(1, "stray", kerr.InvalidTxnState)
 		p.end(true, nil)
 		b.wantSettled("a", "b")
@@ -260,7 +261,7 @@ func TestDecidedAndOpenTransactionsSurviveRestart(t *testing.T) {
 		check(t, b.node.Close())
 
 		b = startBroker(t, sameDisk)
-		time.Sleep(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		b.dial().wantTxns(allTxns, "decided=CompleteCommit open=Ongoing")
 		if got := b.dial().committed("g", "t", 0); got != 1 {
 			t.Errorf("the group is at %d, want 1", got)
@@ -279,7 +280,7 @@ func TestTransactionOutlivesItsTopic(t *testing.T) {
 		b.partitioned("t", 1)
 		p.write(0, "c", kerr.InvalidTxnState)
 		p.end(true, nil)
-		time.Sleep(rawProducerTimeout + 11*time.Second)
+		virtual.Sleep(rawProducerTimeout + 11*time.Second)
 		p.wantTxns(allTxns, "forgotten=CompleteAbort id=CompleteCommit")
 		b.wantSettled()
 	}))
@@ -335,11 +336,11 @@ func TestTransactionalIDsAreLimitedAndExpire(t *testing.T) {
 		b.wantLimitReported("transactional IDs")
 		p.initProducer("idle", nil)
 		p.wantTxns(allTxns, "id=Ongoing idle=Empty")
-		time.Sleep(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		p.wantTxns(allTxns, "id=Ongoing")
 		idle.end(true, kerr.InvalidProducerIDMapping)
 		p.end(true, nil)
-		time.Sleep(time.Minute)
+		virtual.Sleep(time.Minute)
 		p.initProducer("third", nil)
 		p.wantTxns(allTxns, "third=Empty")
 		b.wantSettled("a")

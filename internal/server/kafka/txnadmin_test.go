@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestTransactionsAreListedAndDescribed(t *testing.T) {
@@ -15,7 +17,7 @@ func TestTransactionsAreListedAndDescribed(t *testing.T) {
 		done := b.dial().initProducer("done", nil)
 		done.open("a")
 		done.end(true, nil)
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		started := time.Now().UnixMilli()
 		p.open("b", "c")
 		p.wantTxns(kmsg.ListTransactionsRequest{StateFilters: []string{"Ongoing", "Dead", "open"}}, "open id=Ongoing")

@@ -22,6 +22,7 @@ import (
 	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestTransactionsContinueWithoutLeaderOfEntries(t *testing.T) {
@@ -29,7 +30,7 @@ func TestTransactionsContinueWithoutLeaderOfEntries(t *testing.T) {
 		nodes := startCluster(t)
 		nodes[0].partitioned("t", 3)
 		nodes[2].dial().initProducer("first", nil)
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		for i, b := range nodes {
 			found := roundTrip[*kmsg.FindCoordinatorResponse](b.dial(), &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "any", CoordinatorType: 1})
 			if leads := b.node.KafkaTxns.Leads(); leads != (i == 2) || leads != (found.NodeID == b.admin.Kafka().Brokers().Self) {
@@ -44,7 +45,7 @@ func TestTransactionsContinueWithoutLeaderOfEntries(t *testing.T) {
 			c := nodes[id%2].client(kgo.TransactionalID(fmt.Sprint(id)), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 			producers.Go(func() { committed[id] = runTransactions(t, c, id) })
 		}
-		time.Sleep(100 * time.Millisecond)
+		virtual.Sleep(100 * time.Millisecond)
 		check(t, nodes[2].node.Close())
 		producers.Wait()
 		for _, b := range nodes[:2] {
@@ -84,7 +85,7 @@ func TestProducerThatOutlivesRestoreIsFenced(t *testing.T) {
 
 		p.reconnect(b).end(true, kerr.ProducerFenced)
 		done.reconnect(b).end(true, kerr.ProducerFenced)
-		time.Sleep(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		b.wantSettled("a", "b")
 		next := b.dial().initProducer("id", nil)
 		if next.producer == p.producer {
@@ -106,9 +107,9 @@ func TestAbandonedTransactionalIDsFreeMemoryAndDisk(t *testing.T) {
 		for i := range 3000 {
 			p.initProducer(fmt.Sprint("checkpoint-", i), nil)
 		}
-		time.Sleep(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		memory, disk := usage()
-		time.Sleep(30 * time.Minute)
+		virtual.Sleep(30 * time.Minute)
 		if m, d := usage(); m > memory/4 || d > disk/4 {
 			t.Errorf("the memory went from %d to %d bytes, and the disk from %d to %d", memory, m, disk, d)
 		}
@@ -123,7 +124,7 @@ func TestEntriesAreSpreadLikeTopics(t *testing.T) {
 		_, err := b.admin.Admin().CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"partitions": "1", "spread": "rack", "spread-min": "3"})
 		check(t, err)
 		b.dial().initProducer("id", nil)
-		time.Sleep(15 * time.Second)
+		virtual.Sleep(15 * time.Second)
 		entries, err := b.node.Topics.LookupName(statestore.CatalogName(kafkatxns.Topic))
 		check(t, err)
 		if s := entries.Info().Settings; s.Spread != "rack" || s.SpreadMin != 3 {
@@ -143,7 +144,7 @@ func TestTransactionEndsOnFullDisk(t *testing.T) {
 		b.partitioned("filler", 1)
 		p, waiting := b.dial().initProducer("id", nil), b.dial().initProducer(strings.Repeat("w", 1000), nil)
 		p.open("a", "b")
-		for code := int16(0); code == 0; time.Sleep(10 * time.Millisecond) {
+		for code := int16(0); code == 0; virtual.Sleep(10 * time.Millisecond) {
 			code = b.dial().produce(produceRequest("filler", encodeBatch(-1, -1, strings.Repeat("x", 32<<10)))).ErrorCode
 		}
 		for range 2000 {

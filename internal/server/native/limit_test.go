@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -69,7 +70,7 @@ func TestFrameTimeoutSparesIdleConnection(t *testing.T) {
 			p.expectError(0, status.Timeout)
 			p.expectEnd()
 		}
-		<-time.After(24 * time.Hour)
+		virtual.Sleep(24 * time.Hour)
 		idle.produce(2, "still here")
 		idle.expect(wire.TypeProduceResponse, 2, nil)
 		// The deadline of a slow frame is cleared once the frame is complete.
@@ -79,7 +80,7 @@ func TestFrameTimeoutSparesIdleConnection(t *testing.T) {
 			idle.write(append(bufs[0][16:], bufs[1]...))
 		}()
 		idle.expect(wire.TypeProduceResponse, 3, nil)
-		<-time.After(time.Hour)
+		virtual.Sleep(time.Hour)
 		idle.produce(4, "and still")
 		idle.expect(wire.TypeProduceResponse, 4, nil)
 	})
@@ -123,11 +124,9 @@ func TestStalledClientIsBoundedAndDisconnected(t *testing.T) {
 				if n, most := reads.Load(), int64(16+100); n < 10 || n > most {
 					t.Errorf("%d reads of 1 MiB with a queue of 16 MiB", n)
 				}
-				<-time.After(29 * time.Second)
-				synctest.Wait()
+				virtual.Sleep(29 * time.Second)
 				before := reads.Load()
-				<-time.After(3 * time.Second)
-				synctest.Wait()
+				virtual.Sleep(3 * time.Second)
 				if reads.Load() != before {
 					t.Errorf("%d more reads after the client was disconnected", reads.Load()-before)
 				}
@@ -196,7 +195,7 @@ func TestSlowReaderIsServed(t *testing.T) {
 		p.send(wire.TypeFetchRequest, 2, &quirev1.FetchRequest{})
 		one := make([]byte, 1)
 		for range size {
-			<-time.After(3 * time.Second)
+			virtual.Sleep(3 * time.Second)
 			if _, err := p.nc.Read(one); err != nil {
 				t.Fatal(err)
 			}

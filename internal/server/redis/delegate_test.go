@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // brokerPair is a cluster of two brokers, of which one leads the strings.
@@ -52,7 +53,7 @@ func newBrokerPair(t *testing.T) *brokerPair {
 	if err := serviceOf(p.leader).NewRedisStore(t.Context(), api.RedisConfig{}).CreateTopics(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	<-time.After(time.Second)
+	virtual.Sleep(time.Second)
 	if p.follower.node.Delegation.Target(api.RedisStringTopic, nil).IsZero() {
 		p.leader, p.follower = p.follower, p.leader
 	}
@@ -102,7 +103,7 @@ func TestTransactionsRunOnLeader(t *testing.T) {
 		c := newServer(t, Config{Service: delegatingService(p.follower)})
 		p.expect(c, "eval "+incrScript+" 1 n", "1", false) // the leader has no Redis server yet
 		leader := p.serveLeader()
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		sha := string(sha1Hex([]byte(incrScript)))
 		p.expect(c, "evalsha "+sha+" 1 n", "2", true)
 		leader.expect("script exists "+sha, "[0]")
@@ -138,7 +139,7 @@ func TestLeaderKeepsPermissionsAndQuotasOfClient(t *testing.T) {
 		p := newBrokerPair(t)
 		p.serveLeader()
 		c := newServer(t, Config{Service: secureService(t, p.follower)})
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		const publish = "eval redis.call('incr','n')return(redis.pcall('publish','news','x')) 1 n"
 		c.expect("auth default", "OK")
 		p.expect(c, publish, "0", true)

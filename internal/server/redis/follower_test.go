@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // countCalls returns the number of calls that f and its consequences make to the broker.
@@ -16,8 +17,7 @@ func countCalls(b *faultyBroker, f func()) (calls int) {
 		return nil
 	})
 	f()
-	<-time.After(time.Second)
-	synctest.Wait()
+	virtual.Sleep(time.Second)
 	b.setHook(nil)
 	return calls
 }
@@ -49,7 +49,7 @@ func TestBlockedReadersShareOneFollower(t *testing.T) {
 			readers[i] = connect(t, other.server)
 			readers[i].send(fmt.Sprintf("xread block 0 streams idle%d $", i))
 		}
-		<-time.After(time.Second) // the follower checks every stream once when it starts
+		virtual.Sleep(time.Second) // the follower checks every stream once when it starts
 		write := func() {
 			for range 100 {
 				writer.do("xadd busy * f v")
@@ -75,12 +75,12 @@ func TestFollowerCatchesUpAfterOutage(t *testing.T) {
 		writer := newServer(t, Config{Service: serviceOf(broker)})
 		reader, faulty := newFaultyServer(t, broker)
 		reader.send("xread block 0 streams s $")
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		faulty.setHook(failAlways)
 		writer.expect("xadd other 1-1 f v", "1-1") // ends the fetch that began before the outage
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		writer.expect("xadd s 1-1 f v", "1-1")
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		faulty.setHook(nil)
 		reader.expectNext("[[s [[1-1 [f v]]]]]")
 	})
@@ -92,10 +92,10 @@ func TestFollowerSurvivesRecreatedTopic(t *testing.T) {
 		writer := newServer(t, Config{Service: serviceOf(broker)})
 		reader, faulty := newFaultyServer(t, broker)
 		reader.send("xread block 0 streams s $")
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		faulty.setHook(failAlways) // the reader's broker does not see the time without a topic
 		writer.expect("xadd other 1-1 f v", "1-1")
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		recreateTopic(t, broker, writer.server, api.RedisStreamTopic)
 		writer.expect("xadd s 1-1 f v", "1-1")
 		faulty.setHook(nil)

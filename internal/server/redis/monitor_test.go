@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // expectParts runs a command and checks that its reply contains each part, or lacks it if the part starts with "!".
@@ -24,10 +26,10 @@ func TestResetRestartsLoginTimeout(t *testing.T) {
 		c.expect("auth default", "OK")
 		c.expect("reset", "RESET")
 		c.expect("auth default", "OK")
-		<-time.After(2 * loginTimeout)
+		virtual.Sleep(2 * loginTimeout)
 		c.expect("reset", "RESET")
 		began := time.Now()
-		<-time.After(loginTimeout / 2)
+		virtual.Sleep(loginTimeout / 2)
 		c.expect("reset", "RESET")
 		c.expect("get k", "-NOAUTH")
 		if c.expectClosed(); time.Since(began) != loginTimeout {

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // callbackBroker runs each Produce callback through around.
@@ -117,7 +117,7 @@ func TestSlowestSubscribersAreDisconnected(t *testing.T) {
 		if _, err := slow.in.ReadByte(); err != io.EOF {
 			t.Errorf("got %v, want a closed connection", err)
 		}
-		<-time.After(3 * pub.server.cfg.Stall)
+		virtual.Sleep(3 * pub.server.cfg.Stall)
 		if n := h.queued.Load(); n != 0 {
 			t.Errorf("%d bytes are counted after all subscribers have left", n)
 		}

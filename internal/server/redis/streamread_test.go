@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 func TestConsumerTimesAndDeliveryCounts(t *testing.T) {
@@ -15,12 +16,12 @@ func TestConsumerTimesAndDeliveryCounts(t *testing.T) {
 		c := newServer(t, Config{Service: serviceOf(broker)})
 		c.fill()
 		c.do("xreadgroup group g eve noack streams s >")
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		c.expect("xclaim s g bob 0 1-1 1-1 idle 500", "[[1-1 [f secret]] [1-1 [f secret]]]")
 		c.expect("xclaim s g ann 0 2-1 force justid", "[2-1]")
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		c.expect("xreadgroup group g ann streams s 0", "[[s [[2-1 [f secret]]]]]")
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		for _, c := range []*pipeClient{c, newServer(t, Config{Service: serviceOf(broker)})} {
 			c.expect("xpending s g - + 10", "[[1-1 bob 2500 3] [2-1 ann 1000 2]]")
 			c.expect("xinfo consumers s g", "[[name ann pending 1 idle 1000 inactive 2000] "+
@@ -38,7 +39,7 @@ func TestDeletedStreamUnblocksGroupReader(t *testing.T) {
 		reader, other := newServer(t, Config{Service: serviceOf(broker)}), newServer(t, Config{Service: serviceOf(broker)})
 		other.expect("xgroup create s g $ mkstream", "OK")
 		reader.send("xreadgroup group g ann block 0 streams s >")
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		other.expect("del s", "1")
 		if got := reader.read(); !strings.HasPrefix(got, "-NOGROUP") || !strings.HasSuffix(got, "no longer exists") {
 			t.Errorf("got %s, want NOGROUP for a deleted stream", got)

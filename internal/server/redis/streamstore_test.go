@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/redisstream"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -98,7 +99,7 @@ func TestTrimmedEntriesFreeDiskSpace(t *testing.T) {
 			}
 			c.churn("gone", 20)
 			c.expect("del gone", "1")
-			<-time.After(30 * time.Second)
+			virtual.Sleep(30 * time.Second)
 			if n := topicBytes(t, broker, api.RedisStreamTopic); n > 1<<20 {
 				t.Fatalf("round %d: the topic has %d bytes for about 460 KiB of entries", round, n)
 			}
@@ -133,12 +134,12 @@ func TestInterruptedReclaimLosesNothing(t *testing.T) {
 				}
 				return nil
 			})
-			<-time.After(30 * time.Second)
+			virtual.Sleep(30 * time.Second)
 			if n := topicBytes(t, broker, api.RedisStreamTopic); appends >= 0 || n < 1<<20 {
 				t.Fatalf("the topic has %d bytes, and %d appends are left", n, appends)
 			}
 			newServer(t, Config{Service: serviceOf(broker)})
-			<-time.After(30 * time.Second)
+			virtual.Sleep(30 * time.Second)
 			if n := topicBytes(t, broker, api.RedisStreamTopic); n > 1<<20 {
 				t.Errorf("the topic still has %d bytes", n)
 			}
@@ -163,12 +164,12 @@ func TestNativeQueueDelaysTrim(t *testing.T) {
 			}
 		}
 		coordinate(wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: api.RedisStreamTopic, Queue: "q"})
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		if n := topic.Bytes(); n < 1600<<10 || n > 1700<<10 {
 			t.Errorf("got %d bytes, want the 100 entries and one copy of the last 3", n)
 		}
 		coordinate(wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: api.RedisStreamTopic, Queue: "q"})
-		<-time.After(10 * time.Second)
+		virtual.Sleep(10 * time.Second)
 		if n := topic.Bytes(); n > 100<<10 {
 			t.Errorf("got %d bytes after the queue was deleted", n)
 		}
@@ -193,7 +194,7 @@ func TestSomeLogsAreNeverTrimmed(t *testing.T) {
 				}
 				c.churn("o:s", 100)
 				before := topicBytes(t, broker, topic)
-				<-time.After(30 * time.Second)
+				virtual.Sleep(30 * time.Second)
 				if after := topicBytes(t, broker, topic); after != before {
 					t.Errorf("the topic's size changed from %d to %d", before, after)
 				}
@@ -259,7 +260,7 @@ func TestIdleGroupsSurviveRetention(t *testing.T) {
 		}
 		for range 2 {
 			c.churn("other", 30)
-			<-time.After(10 * time.Second)
+			virtual.Sleep(10 * time.Second)
 		}
 		fresh := newServer(t, Config{Service: serviceOf(broker)})
 		fresh.expect("xlen s", "0")

@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // transact runs commands between MULTI and EXEC, and returns the reply to EXEC.
@@ -421,7 +422,7 @@ func TestScriptsObeyStorageQuota(t *testing.T) {
 		c.expect("auth small", "OK")
 		c.expect("mset lock 1 other 1", "OK")
 		c.expect("setrange large 2000000 x", "2000001")
-		tasks.Pause(t.Context(), time.Minute)
+		virtual.Sleep(time.Minute)
 
 		// The script cannot catch the error, and its earlier deletion is undone.
 		c.expect("eval redis.call('del','lock')redis.pcall('set','k',1) 0", "-OOM")

@@ -20,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 const nativePort, peerPort, httpPort, redisPort = ":4600", ":4601", ":4680", ":6379"
@@ -55,7 +56,7 @@ func newCluster(t *testing.T, nodes int, configure func(*daemon.Config)) *cluste
 	}
 	c.start(c.nodes...)
 	if nodes > 1 {
-		<-time.After(15 * time.Second) // until the topics of the first node have their other replicas
+		virtual.Sleep(15 * time.Second) // until the topics of the first node have their other replicas
 	}
 	var err error
 	c.Client, err = client.Dial(t.Context(), strings.Join(c.addresses(nativePort), ","), client.WithDialer(c.net.Dial))

@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 )
 
@@ -88,7 +89,7 @@ func (c *cluster) writeData() {
 		c.redis(command)
 	}
 	c.put("expired", "k", "secret-expired", client.TTL(shortTTL))
-	<-time.After(2 * time.Second) // until the queues have stored their copies
+	virtual.Sleep(2 * time.Second) // until the queues have stored their copies
 	for _, m := range c.nodes {
 		c.expectStored(m, secrets...)
 	}
@@ -96,7 +97,7 @@ func (c *cluster) writeData() {
 
 func (c *cluster) deleteData() {
 	t, ctx := c.t, c.t.Context()
-	<-time.After(shortTTL)
+	virtual.Sleep(shortTTL)
 	must(t, c.Admin().DeleteTopic(ctx, "orders"))
 	_, err := c.Queue("trimmed", "q").DiscardAll(ctx)
 	must(t, err)

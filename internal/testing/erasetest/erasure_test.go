@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // deadline replaces the day, which takes long to simulate. hour is shortened in proportion.
@@ -59,9 +60,9 @@ func TestDeadlineHoldsThroughRestarts(t *testing.T) {
 		}
 		for i := 0; time.Until(end) > pause; i++ {
 			c.restart(c.nodes[i%len(c.nodes)])
-			<-time.After(pause)
+			virtual.Sleep(pause)
 		}
-		<-time.After(time.Until(end))
+		virtual.Sleep(time.Until(end))
 		c.expectErased()
 	})
 }
@@ -69,10 +70,10 @@ func TestDeadlineHoldsThroughRestarts(t *testing.T) {
 func TestDeadlineHoldsWithoutRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, withDeadline)
-		<-time.After(hour) // past the work of a new process
+		virtual.Sleep(hour) // past the work of a new process
 		c.writeData()
 		c.deleteData()
-		<-time.After(deadline)
+		virtual.Sleep(deadline)
 		c.expectErased()
 	})
 }
@@ -107,7 +108,7 @@ func TestNodeThatWasDownIsReportedAndErasesAfterItsReturn(t *testing.T) {
 		c.expectGone(c.nodes[:2], secrets...)
 		c.expectStored(down, secrets...)
 		c.start(down)
-		<-time.After(2 * hour)
+		virtual.Sleep(2 * hour)
 		c.expectErased()
 	})
 }
@@ -126,7 +127,7 @@ func TestSettingsKeepValuesAndAreReported(t *testing.T) {
 		}
 		c.create("log", client.TopicLog)
 		c.produce("log", "secret-log")
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 		middle := time.Now()
 		c.produce("log", "newer")
 		_, err = c.Admin().TrimTopic(ctx, "log", client.FromTime(middle))
@@ -183,10 +184,10 @@ func TestNothingIsWrittenWithoutDeletions(t *testing.T) {
 		}
 		want := epochs()
 		c.restart(c.nodes...)
-		<-time.After(2 * hour)
+		virtual.Sleep(2 * hour)
 		fs := c.nodes[0].fs
 		fs.ResetCounts()
-		<-time.After(deadline)
+		virtual.Sleep(deadline)
 		if n := fs.TotalCount(); n.Writes+n.Syncs > 0 {
 			t.Errorf("the idle broker did %+v", n)
 		}
@@ -206,7 +207,7 @@ func TestBusyCacheIsCopiedOnceInItsFirstDay(t *testing.T) {
 		copies, last := 0, search(t, fs, "xxxxxxxx")["xxxxxxxx"]
 		for range 48 {
 			c.put("cache", "k", "value")
-			<-time.After(hour / 2)
+			virtual.Sleep(hour / 2)
 			if now := search(t, fs, "xxxxxxxx")["xxxxxxxx"]; slices.ContainsFunc(now, func(f string) bool { return !slices.Contains(last, f) }) {
 				copies, last = copies+1, now
 			}
@@ -223,7 +224,7 @@ func TestBucketLosesDeletedDataWithinAnotherDay(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *daemon.Config) {
 			cfg.Node.Bucket, cfg.Node.BucketGrace, cfg.RecoveryInterval = bucket, deadline, hour/60
 		})
-		<-time.After(2 * time.Second) // the broker claims its bucket
+		virtual.Sleep(2 * time.Second) // the broker claims its bucket
 		c.create("tiered", client.TopicLog, "local-bytes=1", "segment-age=1s")
 		c.produce("tiered", "secret-tiered")
 		c.create("cache", client.TopicCache)
@@ -231,7 +232,7 @@ func TestBucketLosesDeletedDataWithinAnotherDay(t *testing.T) {
 		inBucket := func(marker string) []string {
 			return slices.DeleteFunc(bucket.Keys(""), func(key string) bool { return !strings.Contains(string(bucket.Bytes(key)), marker) })
 		}
-		<-time.After(hour)
+		virtual.Sleep(hour)
 		if tiered := inBucket("secret-tiered"); len(inBucket("secret-value")) == 0 || !strings.Contains(strings.Join(tiered, ""), "/segments/") {
 			t.Fatalf("the bucket lacks the data: %v", bucket.Keys(""))
 		}
@@ -240,7 +241,7 @@ func TestBucketLosesDeletedDataWithinAnotherDay(t *testing.T) {
 		if e := c.erase(); len(e.Retained) != 1 || !strings.Contains(e.Retained[0].Reason, "bucket") {
 			t.Errorf("the result is %+v", e)
 		}
-		<-time.After(deadline + 3*time.Minute) // deletions run once a minute
+		virtual.Sleep(deadline + 3*time.Minute) // deletions run once a minute
 		if left := inBucket("secret-"); len(left) > 0 {
 			t.Errorf("the bucket still has %v", left)
 		}
@@ -294,13 +295,13 @@ func TestStatusReportsDelayedErasure(t *testing.T) {
 			c.put("cache", string(rune('a'+i)), strings.Repeat("x", 500<<10))
 		}
 		c.put("cache", "l", "new")
-		if <-time.After(19 * hour); delayed() {
+		if virtual.Sleep(19 * hour); delayed() {
 			t.Error("the status reports a delay five hours before the deadline")
 		}
-		if <-time.After(2 * hour); !delayed() {
+		if virtual.Sleep(2 * hour); !delayed() {
 			t.Error("the status reports no delay three hours before the deadline")
 		}
-		if <-time.After(2 * deadline); delayed() {
+		if virtual.Sleep(2 * deadline); delayed() {
 			t.Error("the status still reports a delay after the erasure")
 		}
 	})

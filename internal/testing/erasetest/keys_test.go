@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -77,7 +78,7 @@ func (c *cluster) produceSealed(topic, value string) {
 	c.produce(topic, value, ofPerson)
 	c.produce(topic, "live-record")
 	must(c.t, c.Admin().ReassignTopic(c.t.Context(), topic))
-	<-time.After(5 * time.Second)
+	virtual.Sleep(5 * time.Second)
 }
 
 func TestErasedKeyLeavesDisksAndBucket(t *testing.T) {
@@ -105,7 +106,7 @@ func TestErasedKeyLeavesDisksAndBucket(t *testing.T) {
 			c.produceSealed("orders", "secret-parent")
 			must(t, c.Admin().SplitTopic(ctx, "orders", nil))
 			c.produce("orders", "secret-open", ofPerson)
-			<-time.After(15 * time.Second)
+			virtual.Sleep(15 * time.Second)
 			for _, marker := range []string{"secret-trimmed", "secret-dead", "secret-reason", "secret-open"} {
 				if len(objectsWith(bucket, marker)) == 0 {
 					t.Errorf("the bucket does not have %s", marker)
@@ -144,7 +145,7 @@ func TestKeyErasureWaitsForNodeAndSurvivesRestarts(t *testing.T) {
 		must(t, c.Queue("orders", "q").Reject(t.Context(), c.claim("orders")))
 		c.stop(c.nodes[2])
 		c.erasePerson("orders")
-		<-time.After(16 * time.Minute)
+		virtual.Sleep(16 * time.Minute)
 		c.expectWaiting("orders", client.ErasingQueues, "node n3 is down")
 		if dead, err := client.Collect(c.Queue("orders", "q").DeadLetters(t.Context())); err != nil || len(dead) > 0 || c.countKey("orders", person) > 0 {
 			t.Errorf("the records or their %d dead letters are still readable; error %v", len(dead), err)
@@ -164,7 +165,7 @@ func TestKeyErasureWaitsForSlowUploadAndForHeir(t *testing.T) {
 		bucket := faultbucket.New()
 		c := newCluster(t, 1, func(cfg *daemon.Config) { cfg.Node.Bucket = bucket })
 		c.create("orders", client.TopicLog, "local-age=1s")
-		<-time.After(5 * time.Second)
+		virtual.Sleep(5 * time.Second)
 		owner, _, _ := strings.Cut(bucket.Keys("")[0], "/")
 		heir := owner + "/heirs/another"
 		bucket.Set(heir, []byte("another"))
@@ -178,22 +179,22 @@ func TestKeyErasureWaitsForSlowUploadAndForHeir(t *testing.T) {
 		bucket.Inject(nil)
 		c.produceSealed("orders", "secret-shared")
 		c.erasePerson("orders")
-		<-time.After(30 * time.Second)
+		virtual.Sleep(30 * time.Second)
 		c.expectWaiting("orders", client.ErasingDisks, "")
-		<-time.After(2 * time.Minute)
+		virtual.Sleep(2 * time.Minute)
 		c.expectWaiting("orders", client.ErasingBucket, heir)
 		if len(objectsWith(bucket, "secret-shared")) == 0 {
 			t.Error("an object that another cluster reads was deleted")
 		}
 		c.produce("orders", "secret-later", ofPerson)
 		c.erasePerson("orders")
-		<-time.After(30 * time.Second)
+		virtual.Sleep(30 * time.Second)
 		c.expectGone(c.nodes, "secret-")
 
 		c.stop(c.nodes...)
 		bucket.Remove(heir)
 		c.start(c.nodes...)
-		<-time.After(time.Minute)
+		virtual.Sleep(time.Minute)
 		c.expectWaiting("orders", client.ErasingBucket, "no copy of this cluster")
 		c.awaitErasures("orders", 3*time.Minute)
 		if keys := objectsWith(bucket, "secret-"); len(keys) > 0 {
@@ -215,7 +216,7 @@ func TestKeyErasureCoversAcknowledgedRecordsDuringSplits(t *testing.T) {
 				acknowledged.Add(1)
 			}
 		})
-		<-time.After(200 * time.Millisecond)
+		virtual.Sleep(200 * time.Millisecond)
 		load.Go(func() {
 			for range 3 {
 				must(t, c.Admin().SplitTopic(t.Context(), "orders", nil))
