@@ -135,10 +135,8 @@ type Cluster struct {
 	// empty node found at a member's address to join the cluster.
 	inviting   sync.Map
 	cofounders atomic.Pointer[[]string]
-	// began is the node's start time. locked is how long after began a peer first rejected this node because
-	// another process was using the same store, or 0 if that has not happened.
-	began  time.Time
-	locked atomic.Int64
+	// locked tracks the peers' reports that another process is using this node's store.
+	locked rejectionStreak
 }
 
 // New returns the Cluster for a broker. changed is called whenever the catalog's node list changes, and when this
@@ -147,7 +145,7 @@ func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
 	cfg.Level = cmp.Or(cfg.Level, feature.Latest)
 	c := &Cluster{
 		Broker: b, cfg: cfg, changed: changed, nodes: make(chan struct{}, 1), joined: make(chan struct{}), rejected: make(chan error, 1),
-		renewNow: make(chan struct{}, 1), began: time.Now(), progress: writeProgress{stores: map[ident.StoreID]*storeProgress{}},
+		renewNow: make(chan struct{}, 1), progress: writeProgress{stores: map[ident.StoreID]*storeProgress{}},
 	}
 	c.id.Store(&ident.Incarnation{})
 	c.secrets.keyring, c.secrets.files.Secret = peer.NewKeyring(cfg.Secret), cfg.Secret

@@ -60,7 +60,7 @@ func (c *Cluster) presence(m *peer.Message) error {
 // Up implements peer.Handler.
 func (c handler) Up(r peer.Remote) {
 	c.Log.Info("peer connected", "peer", r.Name, "store", r.Store)
-	c.locked.Store(0)
+	c.locked.reset()
 	c.Members.connections.Add(1)
 	c.Go(func() { c.replicas.Connected(r.Store) })
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -68,10 +69,36 @@ func (c *Cluster) onConnectError(err error) {
 		c.setRejected(err)
 	case status.DataLocked:
 		// Allow a grace period: a process that was just killed may still be considered alive.
-		if c.locked.CompareAndSwap(0, int64(time.Since(c.began))); time.Since(c.began)-time.Duration(c.locked.Load()) > rejectionTimeout {
+		if c.locked.extend(time.Now()) > rejectionTimeout {
 			c.setRejected(err)
 		}
 	}
+}
+
+// rejectionStreak measures for how long this node has been rejected without a break.
+type rejectionStreak struct {
+	mu          sync.Mutex
+	first, last time.Time
+}
+
+// maxRejectionGap is the longest pause within a streak. A rejected node dials again within half a second.
+const maxRejectionGap = rejectionTimeout / 2
+
+// extend records a rejection, and returns the length of the streak.
+func (s *rejectionStreak) extend(now time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.last) > maxRejectionGap {
+		s.first = now
+	}
+	s.last = now
+	return now.Sub(s.first)
+}
+
+func (s *rejectionStreak) reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last = time.Time{}
 }
 
 // checkRemoved stops this node if it was removed from the cluster while running. A removed node is not

@@ -1,11 +1,9 @@
 package membership
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/status"
@@ -35,18 +33,5 @@ func TestDelayedHandshakeOfRestartedNodeIsNotOutdated(t *testing.T) {
 	}
 	if err := other.admit(remoteAt(2, 226)); err != nil {
 		t.Errorf("the registered process is rejected: %v", err)
-	}
-}
-
-func TestNodeThatDialsOutdatedPeerKeepsRunning(t *testing.T) {
-	c := &Cluster{rejected: make(chan error, 1)}
-	c.progress.stores = map[ident.StoreID]*storeProgress{}
-	c.progress.mergeCatalog(registeredAt(1, 100))
-	err := c.progress.admit(remoteAt(2, 50))
-	if c.onConnectError(fmt.Errorf("dial: %w", err)); len(c.rejected) > 0 {
-		t.Fatalf("the healthy node stops with: %v", <-c.rejected)
-	}
-	if c.onConnectError(wire.StatusError(wire.ErrorMessage(err))); len(c.rejected) == 0 {
-		t.Error("the outdated node keeps running")
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -60,6 +61,30 @@ func TestOutdatedDirectoryIsRejected(t *testing.T) {
 		})
 		got, _ := readAll(t, last.Broker, "t", logreader.Start{}, 40)
 		same(t, got, numbers(0, 40))
+	})
+}
+
+func TestNodeThatDialsOutdatedPeerKeepsRunning(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		b, last := c.nodes[0].Broker, c.nodes[2]
+		old := last.fs.Crash(faultfs.CrashOptions{})
+		create(t, b, "t", nil)
+		produceAll(t, b, "t", numbers(0, 20))
+		virtual.Sleep(time.Second) // the others hear how far the store is
+		if err := last.Close(); err != nil {
+			t.Fatal(err)
+		}
+		last.fs = old
+		c.begin(2)
+		virtual.Sleep(2 * time.Second) // the others dial it before it exits
+		if err := c.refused(2); status.CodeOf(err) != status.DataOutdated {
+			t.Errorf("the outdated node got %v, want data_outdated", err)
+		}
+		for i, healthy := range c.nodes[:2] {
+			if len(healthy.Refused()) > 0 {
+				t.Errorf("healthy node %d stops with: %v", i, <-healthy.Refused())
+			}
+		}
 	})
 }
 

@@ -184,9 +184,8 @@ func (n *node) connectWith(ctx context.Context, addr string, l Lane, secret []by
 
 // handshakeError returns err if it has a status code, and otherwise wraps it as ErrNoResponse.
 func handshakeError(addr string, err error) error {
-	var e *status.Error
-	if errors.As(err, &e) {
-		return e
+	if errors.As(err, new(*status.Error)) {
+		return err // with its wrappers, by which Config.Refused recognizes the errors of Config.Admit
 	}
 	return status.New(status.Unavailable, "handshake with %s failed: %w", addr, noResponse{err})
 }
