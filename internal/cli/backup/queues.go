@@ -30,7 +30,7 @@ const (
 
 // queueRestore restores one queue. Its cursor in each range goes after the last record that it must not simply read: one that is finished,
 // dead or has a history. The unfinished jobs before the cursor are then added one by one. So are the detached jobs, whose records
-// only the queue has kept.
+// only the queue has kept. Those precede the jobs of the log, except for the late ones; see isLate.
 type queueRestore struct {
 	pausedReader
 	x *readerRestore
@@ -42,6 +42,8 @@ type queueRestore struct {
 	// stops has the entry at which the queue continues in each range that has records. passes marks those that skip any.
 	stops  map[ident.RangeID]cursors.Entry
 	passes map[ident.RangeID]bool
+	// hasLate moves the cursor past all records, so that none is read after a late job.
+	hasLate bool
 }
 
 // pendingJob is an unfinished job.
@@ -122,6 +124,7 @@ func (q *queueRestore) list(ctx context.Context, limit int) error {
 		default:
 			q.jobs[p] = &pendingJob{}
 		}
+		q.hasLate = q.hasLate || q.isLate(p)
 		return nil
 	}
 	if err := q.eachJob(ctx, func() int { return len(q.jobs) }, note); err != nil {
@@ -174,7 +177,7 @@ func (q *queueRestore) see(original *queue.LogRecord, r *logRecord) {
 			job.details.Scheduled = false // it was snoozed, and so holds its key
 		}
 	}
-	if _, seen := q.stops[r.Place.Range]; job == nil || job.details != nil || delayed {
+	if _, seen := q.stops[r.Place.Range]; job == nil || job.details != nil || delayed || q.hasLate {
 		q.stops[r.Place.Range], q.passes[r.Place.Range] = r.after, true
 	} else if !seen {
 		q.stops[r.Place.Range] = r.before
@@ -208,14 +211,14 @@ func (q *queueRestore) position(ctx context.Context) error {
 		return err
 	}
 	at := q.cursor()
-	jobs, err := q.detachedJobs(ctx)
+	early, late, err := q.detachedJobs(ctx)
 	if err == nil {
 		err = q.reset(ctx, at)
 	}
 	if err != nil {
 		return err
 	}
-	jobs = append(jobs, slices.DeleteFunc(q.paired, func(j *pendingJob) bool { return !j.at.IsBefore(&at) })...)
+	jobs := slices.Concat(early, slices.DeleteFunc(q.paired, func(j *pendingJob) bool { return !j.at.IsBefore(&at) }), late)
 	// A job that has been delivered is the first of its key.
 	slices.SortStableFunc(jobs, func(a, b *pendingJob) int {
 		return cmp.Compare(min(b.details.GetRecord().GetAttempt(), 1), min(a.details.GetRecord().GetAttempt(), 1))
@@ -248,6 +251,12 @@ func (q *queueRestore) isDetached(p keyindex.Place) bool {
 	return !ok || !q.x.topic.Settings.Compact || !r.Replaced(p.Offset) || j.details.GetRecord().GetRedriven()
 }
 
+// isLate reports whether the scratch broker has appended the record at p, to finish a transaction or a redrive.
+func (q *queueRestore) isLate(p keyindex.Place) bool {
+	r, ok := q.x.topic.Range(p.Range)
+	return ok && p.Offset >= r.End()
+}
+
 func (q *queueRestore) countDetached() (n int) {
 	for p := range q.jobs {
 		if q.isDetached(p) {
@@ -258,10 +267,10 @@ func (q *queueRestore) countDetached() (n int) {
 }
 
 // detachedJobs returns the detached jobs with their records, in the order of the backup's log.
-func (q *queueRestore) detachedJobs(ctx context.Context) (jobs []*pendingJob, _ error) {
+func (q *queueRestore) detachedJobs(ctx context.Context) (early, late []*pendingJob, _ error) {
 	want := q.countDetached()
 	if want == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 	found, size := map[keyindex.Place]*quirev1.RestoredJob{}, 0
 	err := q.eachJob(ctx, func() int { return len(found) }, func(p keyindex.Place, j *quirev1.RestoredJob) error {
@@ -279,9 +288,13 @@ func (q *queueRestore) detachedJobs(ctx context.Context) (jobs []*pendingJob, _ 
 	for _, p := range slices.SortedFunc(maps.Keys(found), func(a, b keyindex.Place) int {
 		return cmp.Or(cmp.Compare(a.Range, b.Range), cmp.Compare(a.Offset, b.Offset))
 	}) {
-		jobs = append(jobs, &pendingJob{details: found[p]})
+		if j := (&pendingJob{details: found[p]}); q.isLate(p) {
+			late = append(late, j)
+		} else {
+			early = append(early, j)
+		}
 	}
-	return jobs, err
+	return early, late, err
 }
 
 // jobWriter sends jobs to a queue in batches.

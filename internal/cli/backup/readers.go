@@ -142,6 +142,11 @@ func (x *readerRestore) translate(ctx context.Context) error {
 	for _, g := range x.groups {
 		g.rewinder = rewinder{at: end, parts: g.original.Entries}
 	}
+	if len(x.queues) > 0 {
+		if err := x.from.broker.Node().Coordinator.AwaitTransactions(ctx, x.topic.ID); err != nil {
+			x.warn("its queues may lack the jobs of transactions that were unfinished in the backup: %v", err)
+		}
+	}
 	room := maxListedJobs
 	for _, q := range x.queues {
 		if q.rewinder.at = end; q.err == nil {
