@@ -325,7 +325,7 @@ func TestCountsFollowCancelAndRunNow(t *testing.T) {
 func (d *session) peekedIDs() (ids []string) {
 	d.t.Helper()
 	ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "second"})
-	<-time.After(2 * time.Second)
+	virtual.Sleep(2 * time.Second)
 	for m := (&quirev1.PeekQueueRequest{Topic: "t", Queue: "second", Delayed: true}); ; {
 		page := ask[*quirev1.PeekQueueResponse](d, wire.TypePeekQueueRequest, m)
 		for _, r := range page.Records {

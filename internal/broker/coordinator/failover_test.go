@@ -19,7 +19,7 @@ func (c *cluster) lease(value string) *quirev1.QueueRecord {
 
 // crashAndHeal gives background work the time to run into the current fault, and then restarts all nodes without it.
 func (c *cluster) crashAndHeal() {
-	<-time.After(3 * time.Second)
+	virtual.Sleep(3 * time.Second)
 	c.crash()
 	c.heal()
 }

@@ -104,9 +104,9 @@ func (l *lateWrites) kindOf(op operation) string {
 func (l *lateWrites) arriveInAnHour(when string, want ...string) {
 	l.c.t.Helper()
 	if l.crash {
-		<-time.After(testscale.Pick(time.Minute, time.Hour))
+		virtual.Sleep(testscale.Pick(time.Minute, time.Hour))
 	} else {
-		<-time.After(time.Hour)
+		virtual.Sleep(time.Hour)
 	}
 	l.arrive(when, want...)
 }

@@ -191,7 +191,7 @@ func TestAbandonedKafkaGroupExpires(t *testing.T) {
 		reopen := func(d *session, ahead time.Duration) *session {
 			d.close()
 			d = openWith(t, fs, ahead, coordinator.Config{SweepEvery: 4 * time.Second})
-			<-time.After(110 * time.Second)
+			virtual.Sleep(110 * time.Second)
 			return d
 		}
 		d := open(t, fs)

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -32,7 +33,7 @@ func (d *session) killInOrder(values ...string) map[string]string {
 		job := jobs[slices.IndexFunc(jobs, func(r *quirev1.QueueRecord) bool { return string(r.Value) == value })]
 		d.rejectWithReason("reason of "+value[len(value)-1:], job)
 		ids[value] = job.Id
-		<-time.After(time.Second)
+		virtual.Sleep(time.Second)
 	}
 	return ids
 }

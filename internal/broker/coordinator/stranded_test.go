@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // parkHeads makes the jobs 0 to keys-1, each of its own key, wait for an hour. It returns the start of the later records.
@@ -17,7 +18,7 @@ func (d *session) parkHeads(keys int) logreader.Start {
 	d.set("order", "key")
 	d.produceJobs(0, keys, keys, 0)
 	d.failAll(keys, time.Hour)
-	<-time.After(time.Second)
+	virtual.Sleep(time.Second)
 	return logreader.Start{Kind: logreader.StartTime, Time: d.Now()}
 }
 

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/testing/virtual"
@@ -35,7 +34,7 @@ func TestLostNodeIsForgottenOnceUnused(t *testing.T) {
 			t.Fatal(err)
 		}
 		entries := func() int {
-			tasks.Pause(t.Context(), 3*forgetAfter)
+			virtual.Sleep(3 * forgetAfter)
 			return len(b.Topics.Nodes())
 		}
 		if n := entries(); n != 3 {

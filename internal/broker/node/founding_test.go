@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/testing/pipenet"
+	"github.com/quirelog/quire/internal/testing/virtual"
 )
 
 // site is a set of nodes on an in-memory network. A node's name is also its host name.
@@ -139,7 +140,7 @@ func (s *site) joined(names ...string) (cluster string) {
 // waiting checks that the nodes are still in no cluster long after they could have founded one.
 func (s *site) waiting(names ...string) {
 	s.t.Helper()
-	tasks.Pause(s.t.Context(), 2*membership.DefaultFoundAfter)
+	virtual.Sleep(2 * membership.DefaultFoundAfter)
 	for _, name := range names {
 		if list, _ := s.brokers[name].Roster.Brokers(); list.Cluster != "" || s.brokers[name].Ready() == nil {
 			s.t.Fatalf("%s is in cluster %q, ready: %v", name, list.Cluster, s.brokers[name].Ready())

@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
@@ -132,7 +131,7 @@ func TestRemovedKeysOfIdleLogLeaveMemoryOfAllReplicas(t *testing.T) {
 		b := c.nodes[0].Broker
 		expectMemory := func(want int64) {
 			t.Helper()
-			tasks.Pause(t.Context(), 2*time.Second)
+			virtual.Sleep(2 * time.Second)
 			for i, m := range c.nodes {
 				if got := m.Topics.KeyIndexBytes(); got != want || got < 0 {
 					t.Errorf("the key indexes of node %d take %d bytes, want %d", i, got, want)

@@ -32,7 +32,7 @@ func TestBusyPartitionDoesNotDisplaceQuietOne(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			time.Sleep(time.Second)
+			virtual.Sleep(time.Second)
 		}
 		expectSize := func(partition int32, least, most int64) {
 			t.Helper()

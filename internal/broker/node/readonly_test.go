@@ -229,7 +229,7 @@ func TestIdlePrimaryPulsesAndStopsAtMarker(t *testing.T) {
 	inPrimarySite(t, 1, nil, func(t *testing.T, s *primarySite) {
 		b := s.nodes[0].Broker
 		expectPulse := func() {
-			<-time.After(5 * manifestInterval)
+			virtual.Sleep(5 * manifestInterval)
 			if p, _, err := archive.ReadPulse(t.Context(), s.bucket, s.owner()); p.Manifest != s.newest().Name || time.Since(p.RecoveryPoint) > manifestInterval {
 				t.Errorf("got the pulse %+v and %v, want a fresh one for %s", p, err, s.newest().Name)
 			}
@@ -373,7 +373,7 @@ func TestPromotedClusterWaitsForNodesAndRestoresSettings(t *testing.T) {
 			c.Cluster.Join = []string{s.nodes[0].peer, s.nodes[1].peer, s.nodes[2].peer}
 		}}
 		expect := func(ready bool, replicas uint8) {
-			<-time.After(2 * time.Second)
+			virtual.Sleep(2 * time.Second)
 			topic, err := first.Topics.Lookup("wide")
 			s.must(err)
 			if err, got := first.CheckActive(), topic.Info().Settings.Replicas; (err == nil) != ready || got != replicas {

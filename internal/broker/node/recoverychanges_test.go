@@ -56,7 +56,7 @@ func TestRecoveryManifestsFollowChanges(t *testing.T) {
 		expectNew := func(after string, intervals time.Duration, want int) {
 			t.Helper()
 			before := b.bucket.Keys("recovery/")
-			time.Sleep(intervals * interval)
+			virtual.Sleep(intervals * interval)
 			got := slices.DeleteFunc(b.bucket.Keys("recovery/"), func(key string) bool { return slices.Contains(before, key) })
 			if len(got) != want {
 				t.Fatalf("after %s: %d new manifests, want %d", after, len(got), want)

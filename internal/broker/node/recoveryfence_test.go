@@ -54,9 +54,9 @@ func (b *recoverableBroker) add(records int) {
 		values := numbers(len(b.want), len(b.want)+1)
 		produceAll(b.t, b.Broker, "t", values)
 		b.want = append(b.want, values...)
-		<-time.After(manifestInterval)
+		virtual.Sleep(manifestInterval)
 	}
-	<-time.After(3 * manifestInterval / 2)
+	virtual.Sleep(3 * manifestInterval / 2)
 }
 
 // copyDisk returns a broker on a snapshot of the disk, without starting it.

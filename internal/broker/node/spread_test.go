@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -57,7 +57,7 @@ func (s *readerSite) kill(names ...string) {
 
 func (s *readerSite) live() []string { return slices.Sorted(maps.Keys(s.coordinators)) }
 
-func (s *readerSite) pause(d time.Duration) { tasks.Pause(s.t.Context(), d) }
+func (s *readerSite) pause(d time.Duration) { virtual.Sleep(d) }
 
 // handle sends a request through a live node, which the number selects, and fails the test on an error.
 func handle[R wire.Message](s *readerSite, via int, t wire.Type, m wire.Message) R {

@@ -247,7 +247,7 @@ func TestInheritedObjectsAreDeletedByNeitherCluster(t *testing.T) {
 			if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(tierGrace + 3*tierSettle)
+			virtual.Sleep(tierGrace + 3*tierSettle)
 		}
 		first, second := heir(), heir()
 		deleteTopic(first)

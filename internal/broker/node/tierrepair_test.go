@@ -132,7 +132,7 @@ func TestBucketStatusFollowsChangesOfTopics(t *testing.T) {
 		b := newTieredBroker(t, nil)
 		expect := func(topics uint32, released, backlog bool) {
 			t.Helper()
-			time.Sleep(tierSettle)
+			virtual.Sleep(tierSettle)
 			s, err := b.Health.ClusterStatus(t.Context())
 			if u := s.Bucket; err != nil || u.Topics != topics || (u.ReleasedBytes > 0) != released ||
 				(u.BacklogBytes > 0) != backlog || (u.BacklogSinceUs > 0) != backlog {

@@ -165,7 +165,7 @@ func TestJobHandlesFromAfterBackupMatchNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// claim appends a job and claims it, so both clusters lease different jobs at the same offset.
 		claim := func(c *cluster) (*client.Queue, client.Job) {
-			<-time.After(time.Second)
+			virtual.Sleep(time.Second)
 			c.write(1)
 			q := c.Queue("orders", "q")
 			jobs, err := q.Claim(t.Context(), 1, client.ClaimMaxWait(time.Second))

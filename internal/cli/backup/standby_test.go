@@ -200,7 +200,7 @@ func TestStandbyOfIdlePrimaryHasNoLag(t *testing.T) {
 	withSites(t, func(t *testing.T, c *cluster, _ *faultbucket.Bucket, s *site) {
 		f := s.follow()
 		lagLater := func() float64 {
-			<-time.After(10 * time.Minute)
+			virtual.Sleep(10 * time.Minute)
 			must(t, f.Round(t.Context()))
 			return standbyMetric(t, f, "lag_seconds")
 		}

@@ -48,7 +48,7 @@ func TestEveryRestoreSeeksByTimeAndSummarizesAgain(t *testing.T) {
 				if must(t, err); first.Offset != 2 || highest.Offset != 4 {
 					t.Errorf("%s has 21 ms at %+v and the highest time at %+v, want the offsets 2 and 4", what, first, highest)
 				}
-				<-time.After(10 * time.Second)
+				virtual.Sleep(10 * time.Second)
 			}
 			for _, g := range p.Range().Segments {
 				if g.Users > 0 && g.End > p.Range().First().Offset && g.Times == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/kafkarecords"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/testing/virtual"
 	"github.com/quirelog/quire/status"
 )
 
@@ -22,13 +23,13 @@ func checkLogAppendTime(t *testing.T, nodes ...*testBroker) {
 	times := []int64{c.produce(produceRequest("t", seal(batchWithKey(nil, 5)))).LogAppendTime}
 	c.alter("t", "message.timestamp.type=LogAppendTime", "message.timestamp.before.max.ms=1")
 	for i, n := range nodes {
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		req := produceRequest("t", encodeBatch(700, int32(i), "plain"))
 		at := n.dial().produce(req).LogAppendTime
 		if age := time.Since(time.UnixMilli(at)); age.Abs() > time.Second/2 {
 			t.Fatalf("the append time is %s ago", age)
 		}
-		time.Sleep(time.Second)
+		virtual.Sleep(time.Second)
 		if again := n.dial().produce(req).LogAppendTime; again != at {
 			t.Errorf("the retry has the time %d, want %d", again, at)
 		}
