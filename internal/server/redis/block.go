@@ -149,8 +149,7 @@ const maxBlock = 100 * 365 * 24 * time.Hour
 // expires. Replies to earlier commands are sent first, and later commands do not start until it returns.
 func (c *conn) block(k *call, r *xreadArgs) {
 	c.finishBefore(k)
-	c.db.blocked.Add(1)
-	defer c.db.blocked.Add(-1)
+	defer c.setBlocked(false)
 	ctx := c.s.serving
 	if r.block > 0 {
 		var cancel context.CancelFunc
@@ -166,6 +165,7 @@ func (c *conn) block(k *call, r *xreadArgs) {
 				return
 			}
 			r.waited = true
+			c.setBlocked(true) // only now, because the first read resolves $
 			select {
 			case <-woken:
 			case <-ctx.Done():
@@ -179,6 +179,19 @@ func (c *conn) block(k *call, r *xreadArgs) {
 			}
 		}
 	})
+}
+
+// setBlocked sets whether INFO and CLIENT LIST show the client as blocked.
+func (c *conn) setBlocked(blocked bool) {
+	if c.blocked == blocked {
+		return
+	}
+	if c.blocked = blocked; blocked {
+		c.db.blocked.Add(1)
+	} else {
+		c.db.blocked.Add(-1)
+	}
+	c.publishState()
 }
 
 // foundNothing reports whether the reply is the null array, which means that the read found no entries.

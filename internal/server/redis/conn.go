@@ -313,10 +313,8 @@ func (c *conn) whileOpen(ctx context.Context, f func(context.Context)) {
 	if c.backlog.closed {
 		cancel()
 	}
-	c.blocked = true
-	c.publishState()
 	c.readDuring(func() { f(ctx) }, cancel)
-	c.blocked, c.timedSince = false, c.s.uptime()
+	c.timedSince = c.s.uptime()
 	c.closing = c.closing || c.backlog.closed
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -281,7 +282,7 @@ func (b distantBroker) Produce(req topics.ProduceRequest, done func(leader.Resul
 
 func (b distantBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
 	d, err := b.testBroker.Fetch(ctx, req)
-	<-time.After(b.delay)
+	tasks.Pause(ctx, b.delay)
 	return d, err
 }
 
