@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/replication/replica"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/storage"
 )
@@ -33,9 +34,26 @@ type compactor struct {
 	pacer   *pacer.Pacer      // keeps the reads to the broker's current rate
 }
 
+// backlogPollInterval is how often a compaction checks a full replication backlog.
+const backlogPollInterval = 5 * time.Millisecond
+
+// lockWithRoom locks the range once its replication backlog admits another batch. A rejected append would end the
+// compaction, and an erasure would then wait for its next attempt.
+func (c *compactor) lockWithRoom() (*replica.Driver, error) {
+	for c.ctx.Err() == nil {
+		part, err := c.r.lockWritable(c.ctx, c.epoch)
+		if err != nil || !part.Overloaded(0) {
+			return part, err
+		}
+		part.FlushAndUnlock()
+		tasks.Pause(c.ctx, backlogPollInterval)
+	}
+	return nil, c.ctx.Err()
+}
+
 // step executes the next step of the compaction. It returns false when the compaction is finished.
 func (c *compactor) step() (bool, error) {
-	part, err := c.r.lockWritable(c.ctx, c.epoch)
+	part, err := c.lockWithRoom()
 	if err != nil {
 		return false, err
 	}
@@ -114,7 +132,7 @@ func (c *compactor) appendCopies(left []keyindex.Source) ([]keyindex.Source, err
 	if err := c.window.Acquire(c.ctx, share); err != nil {
 		return nil, err
 	}
-	part, err := c.r.lockWritable(c.ctx, c.epoch)
+	part, err := c.lockWithRoom()
 	if err != nil {
 		return nil, err
 	}
