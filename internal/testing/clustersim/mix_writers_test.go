@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/record"
 )
 
@@ -141,8 +142,13 @@ func (m *mix) commitRecords(name string) {
 		if cache {
 			form = putForm
 		}
+		room := wire.MaxTxBytes - 256<<10 // for values; the rest is for keys and headers
 		for _, key := range m.nextKeys() {
+			if room < largestValue {
+				break
+			}
 			r := m.newRecord(session, key, m.brokerPartition(key), form)
+			room -= len(r.Value)
 			if list = append(list, r); cache {
 				tx.Put(m.topic, r.Key, r.Value)
 			} else {

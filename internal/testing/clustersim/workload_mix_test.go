@@ -16,6 +16,8 @@ import (
 const (
 	// A run has at most this many bursts, and large values or headers, which limits its CPU time.
 	maxBursts, maxLargeRecords = 2, 10
+	// largestValue is the size of the largest filler in a value.
+	largestValue = 1100 << 10
 	// burstRecords is more than the 100 waiting jobs of one key that an ordered queue keeps in memory.
 	burstRecords = 110
 	// sumsTopic has a counter for each reader that processes records in transactions.
@@ -174,7 +176,7 @@ func (m *mix) newRecord(session string, key []byte, partition int32, form record
 	}
 	// The sizes are on both sides of a small segment, of a write that bypasses the journal, and of a replication message.
 	if m.mayBeLarge("large-values") {
-		r.Value = append(r.Value, filler(pick(20<<10, 20<<10, 70<<10, 70<<10, 150<<10, 150<<10, 300<<10, 1100<<10))...)
+		r.Value = append(r.Value, filler(pick(20<<10, 20<<10, 70<<10, 70<<10, 150<<10, 150<<10, 300<<10, largestValue))...)
 	}
 	if len(form.headerSizes) > 0 && m.mayBeLarge("large-headers") {
 		r.Headers = []record.Header{{Key: traceHeader, Value: filler(pick(form.headerSizes...))}}
