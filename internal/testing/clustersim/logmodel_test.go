@@ -53,6 +53,8 @@ type write struct {
 	at       time.Time // when it was sent
 	// pinned is set if the writer chose the partition.
 	pinned, tombstone bool
+	// effect is set if the record is the effect of a native transaction.
+	effect bool
 	// ackedAt is the number of records that had been sent when this one was acknowledged, or zero.
 	ackedAt int
 	// follows is the number of a record without which this one must not be stored, or zero.

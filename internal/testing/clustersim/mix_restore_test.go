@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/standby"
 	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
@@ -64,12 +65,12 @@ func (m *mix) backUpAndRestore() {
 			m.restoreTopic(dir, last)
 		case site != nil && site.stored != "":
 			if disk, name := site.promote(site.source); name == last.name {
-				m.checkRestoredCluster(disk, last)
+				m.checkRestoredCluster(disk, dir, last)
 			} else if name < last.name {
 				w.failf("standby-behind", "the standby promoted %s, although its source has %s", name, last.name)
 			}
 		default:
-			m.checkRestoredCluster(w.restore(dir.Repository, last.name), last)
+			m.checkRestoredCluster(w.restore(dir.Repository, last.name), dir, last)
 		}
 	})
 }
@@ -86,9 +87,24 @@ func (m *mix) restoreTopic(dir *backup.Dir, b mixBackup) {
 	}
 }
 
-func (m *mix) checkRestoredCluster(disk *faultfs.FS, b mixBackup) {
+// partitionEnds returns the offset at which each partition ends in a backup.
+func (m *mix) partitionEnds(dir *backup.Dir, b mixBackup) (ends []int64) {
+	_, state, err := dir.Load(m.w.ctx, b.name)
+	m.w.must(err)
+	for t := range state.After(catalog.Name{}) {
+		if t.Name.Topic == m.topic && t.Partitioned() {
+			for _, r := range t.Partitions() {
+				ends = append(ends, int64(r.KafkaOffset(r.UsersBeforeEnd())))
+			}
+		}
+	}
+	m.w.logf("the partitions of backup %s end at %v", b.name, ends)
+	return ends
+}
+
+func (m *mix) checkRestoredCluster(disk *faultfs.FS, dir *backup.Dir, b mixBackup) {
 	m.w.withBroker(disk, func(_ context.Context, c *client.Client) {
-		s := source{c, m.topic, b.acked, []string{restoredHost + kafkaPort}, b.began}
+		s := source{c, m.topic, b.acked, []string{restoredHost + kafkaPort}, b.began, m.partitionEnds(dir, b)}
 		m.scanCopy(s)
 		if m.has("kafka-copiers") {
 			m.w.eventually("restored-copies", func(ctx context.Context) error { return m.scanRestoredCopies(ctx, s) })

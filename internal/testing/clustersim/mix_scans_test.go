@@ -25,6 +25,8 @@ type source struct {
 	kafkaSeeds []string
 	// taken is when the backup of a copy began.
 	taken time.Time
+	// ends has the offset at which each partition of a restored cluster ended in its backup.
+	ends []int64
 }
 
 func (s source) kafkaOptions() []kgo.Opt {

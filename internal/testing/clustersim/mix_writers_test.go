@@ -142,6 +142,7 @@ func (m *mix) commitRecords(name string) {
 		if cache {
 			form = putForm
 		}
+		form.effect = true
 		room := wire.MaxTxBytes - 256<<10 // for values; the rest is for keys and headers
 		for _, key := range m.nextKeys() {
 			if room < largestValue {

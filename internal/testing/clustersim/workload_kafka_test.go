@@ -109,13 +109,22 @@ type kafkaConsumer struct {
 	log  *partitionedLog
 	view *view
 	next map[int32]int64
-	// taken is when the backup of a restored topic began. It is zero for the original.
-	taken time.Time
+	from source
 }
 
 // mayBeHole also allows for a restore, which aborts the transactions that were open at its cut.
 func (c *kafkaConsumer) mayBeHole(at kafkaPlace) bool {
-	return c.log.mayBeHole(at) || !c.taken.IsZero() && c.log.mayBeOpenAfter(c.log.records[at], c.taken)
+	return c.log.mayBeHole(at) || !c.from.taken.IsZero() && c.log.mayBeOpenAfter(c.log.records[at], c.from.taken)
+}
+
+// place also allows for a restored cluster, which appends the effects of the transactions that were unfinished in its backup. In the
+// original, other writers may have got those offsets.
+func (c *kafkaConsumer) place(n int, at kafkaPlace) {
+	if ends := c.from.ends; int(at.partition) >= len(ends) || at.offset < ends[at.partition] {
+		c.log.place(c.view.name, n, at)
+	} else if !c.log.writes[n].effect {
+		c.log.w.failf("kafka-offsets", "%s has record %d at %v, but its backup ends at %d", c.view.name, n, at, ends[at.partition])
+	}
 }
 
 // newKafkaConsumer returns a consumer that the caller must close.
@@ -123,7 +132,7 @@ func (l *partitionedLog) newKafkaConsumer(s source, name string) *kafkaConsumer 
 	opts := []kgo.Opt{kgo.ConsumeTopics(s.topic), kgo.ConsumeStartOffset(kgo.NewOffset().At(0)), kgo.ConsumeResetOffset(kgo.NoResetOffset())}
 	opts = append(opts, l.metadataAge(), kgo.KeepControlRecords())
 	opts = append(opts, s.kafkaOptions()...)
-	c := &kafkaConsumer{l.w.dialKafka(name, opts...), l, l.view(name + " of " + s.topic), map[int32]int64{}, s.taken}
+	c := &kafkaConsumer{l.w.dialKafka(name, opts...), l, l.view(name + " of " + s.topic), map[int32]int64{}, s}
 	c.view.wholePartitions, c.view.kafka = true, true
 	return c
 }
@@ -144,7 +153,7 @@ func (c *kafkaConsumer) poll(ctx context.Context, a *actor) (records []*kgo.Reco
 			continue
 		}
 		records = append(records, r)
-		c.log.place(c.view.name, numberOf(fromKafka(r)), kafkaPlace{r.Partition, r.Offset})
+		c.place(numberOf(fromKafka(r)), kafkaPlace{r.Partition, r.Offset})
 		c.view.add(fromKafka(r))
 		a.note(nil)
 	}

@@ -156,12 +156,14 @@ type recordForm struct {
 	timed, pinned bool
 	// headerSizes has the sizes of large headers. It is empty if the request has no headers.
 	headerSizes []int
+	// effect is set if the request is a native transaction.
+	effect bool
 }
 
 var (
 	putForm    = recordForm{}
-	appendForm = recordForm{true, false, []int{1 << 10, 12 << 10}}
-	kafkaForm  = recordForm{true, true, []int{12 << 10, 21 << 10, 100 << 10}}
+	appendForm = recordForm{timed: true, headerSizes: []int{1 << 10, 12 << 10}}
+	kafkaForm  = recordForm{timed: true, pinned: true, headerSizes: []int{12 << 10, 21 << 10, 100 << 10}}
 )
 
 // newRecord returns a record for a partition, and enters it in the model.
@@ -189,7 +191,8 @@ func (m *mix) newRecord(session string, key []byte, partition int32, form record
 	}
 	m.byKey[string(key)] = append(m.byKey[string(key)], m.sent)
 	m.writes[m.sent] = write{
-		sequence: sequence{session, line{string(key), partition}}, time: r.Time, checksum: checksum(r), at: time.Now(), pinned: form.pinned, tombstone: r.Deleted,
+		sequence: sequence{session, line{string(key), partition}}, time: r.Time, checksum: checksum(r), at: time.Now(),
+		pinned: form.pinned, tombstone: r.Deleted, effect: form.effect,
 	}
 	return r
 }
