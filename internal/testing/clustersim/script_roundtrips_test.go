@@ -80,7 +80,9 @@ func acrossZones(t *testing.T, script func(*world)) {
 
 // roundTrips returns the median latency of a shape, in round trips. Workers pause at random, so they do not arrive in step.
 func (w *world) roundTrips(s shape, c *client.Client, m *machine) float64 {
-	const warmUp, samples = 4, 7
+	const warmUp = 4
+	// Some operations wait for a background write, such as the clean-up of the last transaction. In a small sample they can be the majority.
+	samples := max(7, 31/s.workers)
 	var latencies []time.Duration
 	var workers sync.WaitGroup
 	for range s.workers {
